@@ -14,6 +14,9 @@ Readers check whether the session is alive, so the log entry that ends a session
 their rows are removed in slices. Table ``BOUND`` finds the entries of a session, and table ``COUNTS`` has
 their number.
 
+An entry of a map may count distinct members. Its row then ends with a *tag*, the id of the event that began
+the count. Table ``MEMBERS`` has the members under this tag, and they are removed in slices when the entry is.
+
 The functions take the row of ``META`` as ``meta``, and an entry's key with its incarnation as ``at``.
 """
 
@@ -37,6 +40,8 @@ COUNTS: Final = 3
 """Incarnation and session, 8 bytes each → the number of entries bound to the session, 8 bytes."""
 TABLES: Final = 4
 """The number of these tables."""
+MEMBERS: Final = 32
+"""Only in maps: a tag and a member → nothing."""
 
 SLICE_ROWS: Final = 250
 """Cleared entries that one slice removes, with their timers."""
@@ -55,10 +60,13 @@ _NEVER: Final = bytes(8)
 _CREATED_AT: Final = 10
 _EXPIRY_AT: Final = _CREATED_AT + 8
 _TIMER_AT: Final = _EXPIRY_AT + 8
+_TIMER_END: Final = _TIMER_AT + 16
+_TAG_BYTES: Final = 10
 _IS_BOUND: Final = 0x80
 """``BOUND_BIT`` in the first byte of the expiry."""
 _DROP: Final = b"\x00"
 _EXPIRE: Final = b"\x01"
+_DROP_MEMBERS: Final = b"\x20"
 
 
 def meta_of(view: View) -> bytes:
@@ -120,7 +128,7 @@ def left(view: View, row: bytes) -> int:
 
 
 def _is_plain(row: bytes) -> bool:
-    """Whether the entry has neither a timer, whose handle makes its row longer, nor a session."""
+    """Whether the entry has no timer and no tag, which make its row longer, and no session."""
     return len(row) == _TIMER_AT and not row[_EXPIRY_AT] & _IS_BOUND
 
 
@@ -150,12 +158,24 @@ def _count(ctx: Context, at: bytes, session: int, change: int) -> None:
         counts.delete(key)
 
 
+def _tag(row: bytes) -> bytes:
+    """The tag of an entry that counts members; empty for others."""
+    return b"" if len(row) == _TIMER_AT or len(row) == _TIMER_END else row[-_TAG_BYTES:]
+
+
+def _untagged(row: bytes) -> bytes:
+    return row[: len(row) - len(_tag(row))]
+
+
 def _unhook(ctx: Context, at: bytes, row: bytes) -> None:
-    """Removes the timer or the session of an entry that is removed or replaced."""
+    """Removes the timer or the session of an entry that is removed or replaced, and its members."""
+    tag = _tag(row)
+    if tag:
+        ctx.arm(0, _DROP_MEMBERS + tag)
     if row[_EXPIRY_AT] & _IS_BOUND:
         _unbind(ctx, at, row)
     elif row[_EXPIRY_AT:_TIMER_AT] != _NEVER:
-        ctx.disarm(row[_TIMER_AT:])
+        ctx.disarm(row[_TIMER_AT:_TIMER_END])
 
 
 def shown(view: View, row: bytes) -> bytes:
@@ -183,10 +203,13 @@ def has_revision(row: bytes, revision: int) -> bool:
 
 def write(
     ctx: Context, at: bytes, meta: bytes, old: bytes | None, value: bytes, ttl_ms: int, *,
-    bound: bool = False,
+    bound: bool = False, keeps_members: bool = False,
 ) -> None:  # fmt: skip
     """Sets the entry, whose row was ``old``. It lives for ``ttl_ms`` of log time; with 0 forever or, if
-    ``bound``, as long as the session of the command."""
+    ``bound``, as long as the session of the command. ``keeps_members``: those that it counts stay."""
+    tag = b""
+    if keeps_members and old is not None:
+        tag, old = _tag(old), _untagged(old)
     if old is None:
         event_id = ctx.emit(EventKind.PUT, at[8:], value, kept=True)
         lasting = event_id[:8] + _NEVER
@@ -208,7 +231,35 @@ def write(
         row = b"".join((event_id, lasting[:8], U64.pack(ctx.session | BOUND_BIT)))
     else:
         row = event_id + lasting
-    ctx.table(ENTRIES).put(at, row)
+    ctx.table(ENTRIES).put(at, row + tag if tag else row)
+
+
+def has_member(view: View, row: bytes, member: bytes) -> bool:
+    """Returns whether the entry has counted ``member``."""
+    tag = _tag(row)
+    return bool(tag) and view.view(MEMBERS).get(tag + member) is not None
+
+
+def add_member(ctx: Context, at: bytes, member: bytes) -> None:
+    """Notes a member of an entry whose value this command has set."""
+    row = ctx.table(ENTRIES).get(at)
+    if row is None:
+        raise InvariantViolation("a member of an entry that is not there")
+    tag = _tag(row)
+    if not tag:
+        tag = event_id_of(row)
+        ctx.table(ENTRIES).put(at, row + tag)
+    ctx.table(MEMBERS).put(tag + member, b"")
+
+
+def _drop_members(ctx: Context, tag: bytes) -> None:
+    """Removes a slice of the members that an entry had."""
+    members = ctx.table(MEMBERS)
+    rows = list(islice(members.scan(tag, tag + b"\xff"), SLICE_ROWS))  # No key begins with this byte.
+    for key, _ in rows:
+        members.delete(key)
+    if len(rows) == SLICE_ROWS:
+        ctx.arm(0, _DROP_MEMBERS + tag)
 
 
 def rewrite(ctx: Context, at: bytes, row: bytes, value: bytes) -> None:
@@ -238,7 +289,10 @@ def clear(ctx: Context) -> None:
 
 
 def timer(ctx: Context, payload: bytes) -> None:
-    """Handles a timer armed here: expires an entry, or removes a slice of the cleared ones."""
+    """Handles a timer armed here: expires an entry, or removes a slice of members or cleared entries."""
+    if payload[:1] == _DROP_MEMBERS:
+        _drop_members(ctx, payload[1:])
+        return
     meta = meta_of(ctx)
     entries = ctx.table(ENTRIES)
     if payload[:1] == _EXPIRE:

@@ -112,14 +112,8 @@ class Held(Taking):
         If the call is cancelled, the release goes on in the background. In a block, the rest of the block is
         no longer cancelled when the lease is lost.
         """
-        if self._released:
+        if not self._begin_release():
             return False
-        if self._lease.state == LeaseState.LOST:
-            self._release_lease()
-            return False
-        self._released = True
-        if self._watch is not None:
-            self._watch.close()
         try:
             answer = await self._send_release()
         except SessionLost:
@@ -131,6 +125,18 @@ class Held(Taking):
             if self._released:
                 self._release_lease()
         return answer.code == Code.OK
+
+    def _begin_release(self) -> bool:
+        """Counts it as released from now on. Returns False if it was already lost or released."""
+        if self._released:
+            return False
+        if self._lease.state == LeaseState.LOST:
+            self._release_lease()
+            return False
+        self._released = True
+        if self._watch is not None:
+            self._watch.close()
+        return True
 
     @property
     def _called(self) -> str:

@@ -155,6 +155,10 @@ class Context(View):
         it ends. Holds are counted."""
 
     @abstractmethod
+    def hold_again(self, session: int) -> None:
+        """Adds a hold of a live session that has one here already, whichever session's command this is."""
+
+    @abstractmethod
     def unhold(self, session: int) -> None:
         """Undoes one :meth:`hold` of ``session``."""
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
@@ -22,7 +22,7 @@ from quorate.primitives.codec import (
     read_key,
     read_value,
 )
-from quorate.primitives.errors import Code, TooLarge
+from quorate.primitives.errors import Code, TooLarge, UpgradeNeeded
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -35,8 +35,9 @@ from quorate.primitives.handle import (
 )
 from quorate.primitives.holding import Acquirer, BoundEntries, Held, Holder
 from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.many import Walk, everywhere, fetch_many, partition_of, send_many
-from quorate.primitives.map_machine import Flag, MapMachine, Op, QueryOp
+from quorate.primitives.many import Walk, everywhere, fetch_many, partition_of, send_many, several
+from quorate.primitives.map_machine import MISSING, Flag, MapMachine, Op, QueryOp
+from quorate.primitives.map_waiting import KeyWait
 from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
 from quorate.primitives.unreadable import Unreadable
@@ -62,6 +63,16 @@ class Entry:
     """The number of the session that the entry ends with; None: it is not bound to a session."""
 
 
+@dataclass(frozen=True, slots=True)
+class Added:
+    """What :meth:`Map.add_once` found."""
+
+    is_new: bool
+    """Whether this call counted the member."""
+    count: int
+    """The entry's number after the call."""
+
+
 _ANY: Final[Any] = object()
 
 
@@ -79,6 +90,10 @@ def entry_of_row(shown_row: bytes) -> Entry:
     if expires & entries.BOUND_BIT:
         return Entry(value_of_row(shown_row), revision, created, None, expires & ~entries.BOUND_BIT)
     return Entry(value_of_row(shown_row), revision, created, expires or None)
+
+
+def _no_int(key: Key) -> TypeError:
+    return TypeError(f"the value of {key!r} is no int")
 
 
 def find_order(found: Answer | None, expected: bytes, revision: int | None = None) -> bytes | None:
@@ -316,10 +331,19 @@ class Map(KeyedHandle):
         """Lets the entry expire ``ttl`` seconds from now, or never with None, and keeps its value. Returns
         False if there is no entry.
 
-        It reads the entry and puts the same value again, unless another client has changed the entry in
-        between; then it begins anew. So no change is lost. The entry gets a new revision, watches report a
-        ``put``, and an entry of a session no longer ends with it."""
+        The entry gets a new revision, watches report a ``put``, and an entry of a session no longer ends with
+        it."""
         data, ttl_ms = encode_key(key), to_ttl_ms(ttl)
+        try:
+            answer = await self._port.command(self._ref, Op.SET_TTL, [data, ttl_ms], key=data)
+        except UpgradeNeeded:
+            return await self._put_again(data, ttl_ms)
+        self._bound.drop(data)
+        return answer.code == Code.OK
+
+    async def _put_again(self, data: bytes, ttl_ms: int) -> bool:
+        """Sets a time to live below level 7: reads the entry, and puts its value again unless it has changed.
+        """
         while True:
             found = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=LINEARIZABLE)
             if found is None or found.code != Code.OK:
@@ -331,16 +355,61 @@ class Map(KeyedHandle):
                 self._bound.drop(data)
                 return True
 
-    async def increment(self, key: Key, n: int = 1) -> int:
+    async def increment(self, key: Key, n: int = 1, *, create: bool = True) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
-        as 0. The expiry stays. Raises TypeError if the value is no int, and OverflowRefused if the sum is
-        beyond 64 bits; then nothing changes."""
+        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is no
+        int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes."""
         data = encode_key(key)
-        args = [data, check_int64(n, "n")]
+        args = [data, check_int64(n, "n")] if create else [data, check_int64(n, "n"), False]
         answer = await self._port.command(self._ref, Op.INCREMENT, args, key=data)
         if answer.code != Code.OK:
-            raise TypeError(f"the value of {key!r} is no int")
+            raise KeyError(key) if answer.result == MISSING else _no_int(key)
         return int(decode_value(answer.result))
+
+    async def add_once(self, key: Key, member: Key, *, ttl: float | None = None) -> Added:
+        """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
+        of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
+
+        A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
+        now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
+        again. Raises TypeError if the value is no int."""
+        data = encode_key(key)
+        args = [data, encode_key(member), to_ttl_ms(ttl)]
+        answer = await self._port.command(self._ref, Op.ADD_ONCE, args, key=data)
+        if answer.code != Code.OK:
+            raise _no_int(key)
+        added = Added(bool(answer.result[0]), int(decode_value(answer.result[1:])))
+        if added.is_new and ttl is not None:
+            self._bound.drop(data)
+        return added
+
+    async def wait_for(self, keys: Collection[Key]) -> dict[Key, Value]:
+        """Waits until each of these keys has had an entry, and returns the values that it found.
+
+        It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
+        share their prefix. It may miss an entry that is removed again at once."""
+        missing = dict.fromkeys(several(keys, "wait_for", "keys"), 0)
+        found = await KeyWait(self._watch, self._entries, missing, needs_all=True).wait()
+        return {key: entry.value for key in missing if (entry := found[key]) is not None}
+
+    async def wait_for_change(self, revisions: Mapping[Key, int]) -> dict[Key, Entry | None]:
+        """Waits until at least one key no longer has the revision that is given for it, where 0 means no
+        entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
+
+        It returns at once if a key has changed already, so no change between two calls is missed. It watches
+        keys as :meth:`wait_for` does."""
+        if not isinstance(revisions, Mapping):
+            raise TypeError(f"wait_for_change takes a dict of keys and their revisions, not {revisions!r}")
+        if not revisions:
+            raise ValueError("wait_for_change would wait for ever without keys: name at least one")
+        known = {key: check_revision(revision) for key, revision in revisions.items()}
+        return await KeyWait(self._watch, self._entries, known, needs_all=False).wait()
+
+    async def _entries(self, keys: list[Key]) -> list[Entry | None]:
+        """The entries of these keys, read after all changes that watches have missed."""
+        encoded = [encode_key(key) for key in keys]
+        rows = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, LINEARIZABLE)
+        return [None if row is None else entry_of_row(row) for row in rows]
 
     async def compute(
         self, key: Key, function: Callable[[Any], Value], default: Any = None, *, ttl: float | None = None

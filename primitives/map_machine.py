@@ -44,6 +44,7 @@ from quorate.primitives.operations import (
     Body,
     Boolean,
     Flags,
+    Key,
     Length,
     Number,
     Operation,
@@ -64,7 +65,8 @@ class Op:
     COMPARE_AND_SET: Final = 3
     """``[key, ttl_ms, length]``, body: the old value, of that length, and the new one."""
     INCREMENT: Final = 4
-    """``[key, n]``; answers the new number's value. CONDITION: the entry's value is no integer."""
+    """``[key, n]`` or ``[key, n, creates]``; answers the new number's value. CONDITION: the entry's value is
+    no integer or, with the result ``MISSING``, there is none and ``creates`` is false."""
     CLEAR: Final = 5
     """``[]``."""
     PUT_MANY: Final = 6
@@ -74,6 +76,13 @@ class Op:
     otherwise CONDITION. The key needs no entry."""
     UNLOCK: Final = 8
     """``[key, token]``; CONDITION if that grant, of this session, does not hold the lock."""
+    SET_TTL: Final = 9
+    """``[key, ttl_ms]``; sets the entry to its own value, with this time to live. CONDITION: there is none.
+    """
+    ADD_ONCE: Final = 10
+    """``[key, member, ttl_ms]``; adds 1 to the entry's number unless it has counted this member. Answers one
+    byte, 1 if it did, and the number's value. A ``ttl_ms`` of 0 keeps the expiry. CONDITION: the entry's
+    value is no integer."""
 
 
 class Flag:
@@ -111,6 +120,8 @@ class QueryOp:
     """``[key]``; what is left of its time to live, see :func:`entries.left`; CONDITION if there is none."""
 
 
+MISSING: Final = b"\x00"
+"""The result of an INCREMENT that finds no entry and may not create one."""
 _LOCK_TIMER: Final = b"\x02"
 """The first byte in the payloads of the locks' timers. Those of entries have others."""
 _LOCKS: Final = Locks(entries.TABLES, _LOCK_TIMER)
@@ -194,14 +205,17 @@ def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
 
 
 def _increment(ctx: Context, args: list[Any], body: bytes) -> Result:
-    if body or len(args) != 2 or not within(args[1], INT_MIN, INT_MAX):
+    creates: Any = args[2] if len(args) == 3 else True
+    if body or len(args) not in (2, 3) or not within(args[1], INT_MIN, INT_MAX) or type(creates) is not bool:
         return BAD_ARGS
-    key, n = args
+    key, n = args[:2]
     if not is_key(key):
         return BAD_KEY
     meta = meta_of(ctx)
     at = place(meta, key)
     row, meta = claim(ctx, meta, at)
+    if row is None and not creates:
+        return Code.CONDITION, MISSING
     number = 0 if row is None else decode_integer(value_of(ctx, row))
     if number is None:
         return CONDITION
@@ -213,6 +227,45 @@ def _increment(ctx: Context, args: list[Any], body: bytes) -> Result:
     else:
         entries.rewrite(ctx, at, row, value)
     return Code.OK, value
+
+
+def _set_ttl(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 2 or not within(args[1], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    if not is_key(args[0]):
+        return BAD_KEY
+    meta = meta_of(ctx)
+    at = place(meta, args[0])
+    row, meta = claim(ctx, meta, at)
+    if row is None:
+        return CONDITION
+    write(ctx, at, meta, row, value_of(ctx, row), args[1], keeps_members=True)
+    return OK
+
+
+def _add_once(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 3 or not within(args[2], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    key, member, ttl_ms = args
+    if not is_key(key) or not is_key(member):
+        return BAD_KEY
+    meta = meta_of(ctx)
+    at = place(meta, key)
+    row, meta = claim(ctx, meta, at)
+    count = 0 if row is None else decode_integer(value_of(ctx, row))
+    if count is None:
+        return CONDITION
+    if row is not None and entries.has_member(ctx, row, member):
+        return Code.OK, b"\x00" + encode_integer(count)
+    if count == INT_MAX:
+        return _OVERFLOW
+    value = encode_integer(count + 1)
+    if row is None or ttl_ms:
+        write(ctx, at, meta, row, value, ttl_ms, keeps_members=True)
+    else:
+        entries.rewrite(ctx, at, row, value)
+    entries.add_member(ctx, at, member)
+    return Code.OK, b"\x01" + value
 
 
 def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
@@ -259,6 +312,8 @@ _COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
     Op.PUT_MANY: _put_many,
     Op.LOCK: _lock,
     Op.UNLOCK: _unlock,
+    Op.SET_TTL: _set_ttl,
+    Op.ADD_ONCE: _add_once,
 }
 
 
@@ -286,13 +341,17 @@ class MapMachine(Machine):
             Op.COMPARE_AND_SET: Operation(
                 "COMPARE_AND_SET", KEY, TTL, Length(), body=Body.OLD_AND_NEW, space=Space.TAKES
             ),
-            Op.INCREMENT: Operation("INCREMENT", KEY, INTEGER, space=Space.TAKES),
+            Op.INCREMENT: Operation(
+                "INCREMENT", KEY, INTEGER, later=(Boolean("creates"),), later_level=7, space=Space.TAKES
+            ),
             Op.CLEAR: CLEAR,
             Op.PUT_MANY: Operation(
                 "PUT_MANY", TTL, each=(KEY, Length()), most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
             ),
             Op.LOCK: Operation("LOCK", KEY, Boolean("wait"), deferred=True, space=Space.NEEDED),
             Op.UNLOCK: Operation("UNLOCK", WANTED_KEY, TOKEN, space=Space.FREES),
+            Op.SET_TTL: Operation("SET_TTL", WANTED_KEY, TTL, space=Space.NEEDED, level=7),
+            Op.ADD_ONCE: Operation("ADD_ONCE", KEY, Key("member"), TTL, space=Space.TAKES, level=7),
         },
         {
             QueryOp.GET: Operation("GET", WANTED_KEY),
@@ -365,7 +424,7 @@ class MapMachine(Machine):
         return _LOCKS.claims(view)
 
     def timer(self, ctx: Context, payload: bytes) -> None:
-        """Expires an entry, removes a slice of cleared ones, or continues to pass on a lock."""
+        """Expires an entry, removes a slice of rows, or continues to pass on a lock."""
         if payload[:1] == _LOCK_TIMER:
             _LOCKS.timer(ctx, payload)
         else:

@@ -46,7 +46,7 @@ class PrimitiveType(NamedTuple):
 
 
 TYPES: Final = (
-    PrimitiveType("map", "Maps: values by key.", ("CachedMap", "Entry", "KeyGrant", "KeyLock")),
+    PrimitiveType("map", "Maps: values by key.", ("Added", "CachedMap", "Entry", "KeyGrant", "KeyLock")),
     PrimitiveType("counter", "Counters: 64-bit numbers to add to."),
     PrimitiveType("lock", "Locks: run a command while holding one.", ("Grant", "HeldLocks", "Locks")),
     PrimitiveType("value", "Values: a single value, with compare-and-set."),
@@ -59,7 +59,7 @@ TYPES: Final = (
     PrimitiveType("list", "Lists: elements by index."),
     PrimitiveType(
         "work_queue", "Work queues: tasks that workers complete, with retries and dead letters.",
-        ("Task", "TaskInfo", "Work", "WorkStats"),
+        ("Task", "TaskInfo", "Work", "WorkLimits", "WorkStats"),
     ),
     PrimitiveType(
         "semaphore", "Semaphores: run a command while holding one of several permits.",

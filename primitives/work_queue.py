@@ -10,7 +10,7 @@ from typing import Any, Final
 import anyio
 
 from quorate.primitives.codec import Value, encode_value, read_value
-from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.errors import Code, QuorateError, SessionLost
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -19,32 +19,35 @@ from quorate.primitives.handle import (
     ReadLevel,
     check_int64,
     to_ms,
+    to_ttl_ms,
 )
 from quorate.primitives.holding import Held, Interrupted
 from quorate.primitives.items import Items
 from quorate.primitives.limits import VALUE_BYTES_MAX
 from quorate.primitives.many import Walk, fitting, several
+from quorate.primitives.pages import decode_series
 from quorate.primitives.position import Position
 from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
 from quorate.primitives.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.watching import Watch, WatchedHandle
 from quorate.primitives.work_queue_machine import (
-    DIED,
+    CLEARING,
     INFO,
-    RETURNED,
+    MANY_MAX,
     STATS,
     SUBMIT_MAX,
-    TASK,
     Op,
     QueryOp,
-    TaskState,
     WorkQueueMachine,
-    rank,
 )
+from quorate.primitives.work_queue_pace import LIMITS, RATE_MAX
+from quorate.primitives.work_queue_tasks import DIED, RETURNED, SEVERAL, TASK, TaskState, rank
 
+_BURST_MS: Final = 50
+"""By default, the tasks of this time may start together. Timers are not exact, and would slow a high rate."""
 STATES: Final = ("ready", "delayed", "assigned", "dead")
-"""By number; see ``work_queue_machine.TaskState``."""
+"""By number; see ``work_queue_tasks.TaskState``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +82,19 @@ class WorkStats:
     """All tasks since the queue was created."""
     completed: int = 0
     """Those of them that a worker completed."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkLimits:
+    """The limits of a work queue; see :meth:`WorkQueue.set_limits`."""
+
+    rate: int | None = None
+    """This many tasks start in ``per`` seconds; None: any number."""
+    per: float = 1.0
+    burst: int | None = None
+    """This many may start together after a pause."""
+    running: int | None = None
+    """Workers have at most this many tasks at once; None: any number."""
 
 
 def _number(id: bytes) -> int:
@@ -151,7 +167,7 @@ class Task(Held):
     async def fail(self, retry_in: float | None = 0.0) -> bool:
         """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
         that is None, or if it has no attempts left. Returns False if the worker does not have it any more."""
-        return await self._finish(Op.FAIL, None if retry_in is None else to_ms(retry_in, "retry_in"))
+        return await self._finish(Op.FAIL, _retry_ms(retry_in))
 
     async def extend(self, limit: float | None) -> bool:
         """Sets a new time limit, in seconds from now; None: no limit. Returns False if the worker does not
@@ -321,23 +337,33 @@ class WorkQueue(WatchedHandle):
         config = None if attempts is None else U64.pack(attempts)
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
 
-    async def submit(self, value: Value, *, priority: int = 0, delay: float = 0.0) -> int:
-        """Adds a task and returns its id. Workers get it after ``delay`` seconds."""
-        return (await self.submit_many([value], priority=priority, delay=delay))[0]
+    async def submit(
+        self, value: Value, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
+    ) -> int:
+        """Adds a task and returns its id. Workers get it after ``delay`` seconds.
+
+        With ``ttl``, the task waits for a worker until that many seconds from now, and is then removed;
+        watches report ``expired``. It never ends early, but a worker may get it a little later. A worker that
+        has the task keeps it, and a dead letter stays. A task that returns after that time is removed."""
+        return (await self.submit_many([value], priority=priority, delay=delay, ttl=ttl))[0]
 
     async def submit_many(
-        self, values: Iterable[Value], *, priority: int = 0, delay: float = 0.0
+        self, values: Iterable[Value], *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
     ) -> list[int]:
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none."""
-        first = [check_int64(priority, "priority"), to_ms(delay, "delay")]
+        op, first = Op.SUBMIT, [check_int64(priority, "priority"), to_ms(delay, "delay")]
+        if ttl is not None:
+            op, first = Op.SUBMIT_EXPIRING, [*first, to_ttl_ms(ttl)]
+            if ttl <= delay:
+                raise ValueError(f"no worker would get a task with ttl {ttl} and delay {delay}: raise ttl")
         encoded = [encode_value(value) for value in several(values, "submit_many", "values")]
         ids: list[int] = []
         while len(ids) < len(encoded):
             part = encoded[len(ids) : len(ids) + SUBMIT_MAX]
             part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
             lengths = [len(value) for value in part]
-            answer = await self._port.command(self._ref, Op.SUBMIT, first + lengths, b"".join(part))
+            answer = await self._port.command(self._ref, op, first + lengths, b"".join(part))
             start = _number(answer.result)
             ids += range(start, start + len(part))
         return ids
@@ -356,8 +382,7 @@ class WorkQueue(WatchedHandle):
         """
         if type(n) is not int or n < 1:
             raise ValueError(f"a worker has at least 1 task at a time, not {n!r}")
-        limit_ms = _limit_ms(limit)
-        retry_ms = None if retry_in is None else to_ms(retry_in, "retry_in")
+        limit_ms, retry_ms = _limit_ms(limit), _retry_ms(retry_in)
         return Work(lambda: self._take(limit_ms, retry_ms), n)
 
     async def take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task:
@@ -371,15 +396,104 @@ class WorkQueue(WatchedHandle):
         Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
         cancelled call leaves the queue as it was, which may take up to a second.
         """
-        return await self._take(_limit_ms(limit), None if retry_in is None else to_ms(retry_in, "retry_in"))
+        return await self._take(_limit_ms(limit), _retry_ms(retry_in))
 
     async def _take(self, limit_ms: int, retry_ms: int | None) -> Task:
         answer = await self._port.command(self._ref, Op.TAKE, [limit_ms], deferred=True)
         return Task(self._port, self._ref, answer.result, self._port.lease(self._ref), retry_ms)
 
+    async def try_take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task | None:
+        """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
+        queue's limits permit none."""
+        taken = await self._take_many(1, _limit_ms(limit), _retry_ms(retry_in), wait=False)
+        return taken[0] if taken else None
+
+    async def take_many(
+        self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0
+    ) -> list[Task]:
+        """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
+        order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB."""
+        if type(n) is not int or n < 1:
+            raise ValueError(f"a worker takes at least 1 task, not {n!r}")
+        return await self._take_many(min(n, MANY_MAX), _limit_ms(limit), _retry_ms(retry_in), wait=True)
+
+    async def _take_many(self, most: int, limit_ms: int, retry_ms: int | None, *, wait: bool) -> list[Task]:
+        answer = await self._port.command(self._ref, Op.TAKE_MANY, [limit_ms, most, wait], deferred=True)
+        if answer.code != Code.OK:
+            return []
+        lease, series = self._port.lease(self._ref), decode_series(answer.result[len(SEVERAL) :])
+        return [Task(self._port, self._ref, taken, lease, retry_ms) for taken in series if taken is not None]
+
+    async def complete_many(self, tasks: Iterable[Task]) -> list[bool]:
+        """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
+        whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client."""
+        given = list(tasks)
+        for task in given:
+            if not isinstance(task, Task):
+                raise TypeError(f"complete_many takes the tasks that take() returned, not {task!r}")
+            is_here = (task._ref.namespace, task._ref.name) == (self.namespace, self.name)
+            if task._port is not self._port or not is_here:
+                raise ValueError(f"{task!r} was not taken from {self!r} by this client: call its complete()")
+        completed: list[bool] = []
+        for start in range(0, len(given), MANY_MAX):
+            completed += await self._complete(given[start : start + MANY_MAX])
+        return completed
+
+    async def _complete(self, tasks: list[Task]) -> list[bool]:
+        """Like :meth:`Task.complete` for each of these, in one command."""
+        held = {at: task for at, task in enumerate(tasks) if task._begin_release()}
+        args = [number for task in held.values() for number in (task.id, task.token)]
+        try:
+            if held:
+                answer = await self._port.command(self._ref, Op.COMPLETE_MANY, args, carry_on=True)
+                for task, is_completed in zip(held.values(), answer.result, strict=True):
+                    task._is_taken = not is_completed
+        except SessionLost:
+            return [False] * len(tasks)
+        except QuorateError:
+            for task in held.values():
+                task._released = False
+            raise
+        finally:
+            for task in held.values():
+                if task._released:
+                    task._release_lease()
+        return [at in held and not task._is_taken for at, task in enumerate(tasks)]
+
+    async def set_limits(
+        self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
+        running: int | None = None,
+    ) -> None:  # fmt: skip
+        """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
+
+        - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
+          ``burst`` tasks may start together: by default one, and those of another 50 ms.
+        - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep what they have.
+
+        Setting the same rate again does not let more tasks start, so each worker may call this."""
+        per_ms = to_ttl_ms(per, "per") if per is not None else 0
+        if not per_ms:
+            raise TypeError("per is a number of seconds, not None")
+        if rate is None and (burst is not None or per != 1):
+            raise ValueError("per and burst belong to a rate: give rate, too")
+        count = 0 if rate is None else _check_limit(rate, "rate", 1)
+        together = min(1 + count * _BURST_MS // per_ms, RATE_MAX) if burst is None else burst
+        most = None if running is None else _check_limit(running, "running", 0)
+        args = [count, per_ms, _check_limit(together, "burst", 1), most]
+        await self._port.command(self._ref, Op.SET_LIMITS, args)
+
+    async def limits(self, *, read: ReadLevel | None = None) -> WorkLimits:
+        """Returns what :meth:`set_limits` has set."""
+        answer = await self._port.query(self._ref, QueryOp.LIMITS, [], read=read or self._read)
+        if answer is None:
+            return WorkLimits()
+        rate, per_ms, burst, running = LIMITS.unpack(answer.result)
+        most = None if running < 0 else running
+        return WorkLimits(rate, per_ms / 1000, burst, most) if rate else WorkLimits(running=most)
+
     async def retry(self, id: int) -> bool:
-        """Offers a dead letter or a delayed task to workers at once, with all its attempts. Returns False if
-        the task is neither."""
+        """Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
+        to live. Returns False if the task is neither."""
         return (await self._port.command(self._ref, Op.RETRY, [_check_id(id)])).code == Code.OK
 
     async def remove(self, id: int) -> bool:
@@ -403,9 +517,22 @@ class WorkQueue(WatchedHandle):
         stats = await self.stats(read=read)
         return stats.ready + stats.delayed + stats.assigned
 
-    async def clear(self) -> None:
-        """Removes all tasks at once, also those that workers have, and the dead letters."""
-        await self._port.command(self._ref, Op.CLEAR, [])
+    async def clear(self, *, waiting_only: bool = False) -> int | None:
+        """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
+
+        With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. It takes a
+        round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
+        """
+        if not waiting_only:
+            await self._port.command(self._ref, Op.CLEAR, [])
+            return None
+        total = after = last = 0
+        while True:
+            answer = await self._port.command(self._ref, Op.CLEAR_WAITING, [after, last])
+            removed, after, last = CLEARING.unpack(answer.result)
+            total += removed
+            if after == last:
+                return total
 
     def tasks(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo]:
         """Iterates over all tasks by id, with ``async for``, dead letters included. Each page of up to 1,000
@@ -425,8 +552,9 @@ class WorkQueue(WatchedHandle):
     ) -> Watch:  # fmt: skip
         """Watches the changes from now on: ``async with queue.watch() as events``. A task that is submitted
         is ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
-        an attempt or a :meth:`retry`, and ``died`` when it becomes a dead letter; ``cleared`` means all. An
-        event's key is the task's id. The options are those of :meth:`Map.watch`."""
+        an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its time
+        to live ends; ``cleared`` means all. An event's key is the task's id. The options are those of
+        :meth:`Map.watch`."""
         return self._watch(
             position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
@@ -438,6 +566,16 @@ def _limit_ms(limit: float | None) -> int:
     if limit == 0:
         raise ValueError("limit is above 0 seconds, or None")
     return 0 if limit is None else to_ms(limit, "limit")
+
+
+def _retry_ms(retry_in: float | None) -> int | None:
+    return None if retry_in is None else to_ms(retry_in, "retry_in")
+
+
+def _check_limit(number: int, what: str, least: int) -> int:
+    if not least <= check_int64(number, what) <= RATE_MAX:
+        raise ValueError(f"{what} is {least} to {RATE_MAX} tasks, or None for no limit, not {number}")
+    return number
 
 
 def _check_id(id: int) -> int:

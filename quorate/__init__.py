@@ -110,6 +110,7 @@ if TYPE_CHECKING:  # Type checkers read these lines; "as" exports a name.
     from quorate.primitives.log import Log as Log
     from quorate.primitives.log import LogEntry as LogEntry
     from quorate.primitives.log import LogInfo as LogInfo
+    from quorate.primitives.map import Added as Added
     from quorate.primitives.map import CachedMap as CachedMap
     from quorate.primitives.map import Entry as Entry
     from quorate.primitives.map import KeyGrant as KeyGrant
@@ -149,6 +150,7 @@ if TYPE_CHECKING:  # Type checkers read these lines; "as" exports a name.
     from quorate.primitives.work_queue import Task as Task
     from quorate.primitives.work_queue import TaskInfo as TaskInfo
     from quorate.primitives.work_queue import Work as Work
+    from quorate.primitives.work_queue import WorkLimits as WorkLimits
     from quorate.primitives.work_queue import WorkQueue as WorkQueue
     from quorate.primitives.work_queue import WorkStats as WorkStats
     from quorate.router.certificates import Tls as Tls

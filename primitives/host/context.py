@@ -280,6 +280,9 @@ class HostContext(CatalogContext):
             self.holds_closing = True
         self._count(self.session, 1)
 
+    def hold_again(self, session: int) -> None:
+        self._count(session, 1)
+
     def unhold(self, session: int) -> None:
         self._count(session, -1)
 

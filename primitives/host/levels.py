@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-LEVEL: Final = 6
+LEVEL: Final = 7
 """The highest level that this release knows."""
 LEVEL_OF_ENTRIES: Final = 5
 """From this level on, entries carry it."""

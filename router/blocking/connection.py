@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
 from copy import copy
+from functools import partial
 from types import TracebackType
 from typing import Any, Final, Protocol, runtime_checkable
 from weakref import WeakSet
@@ -19,7 +20,7 @@ from weakref import WeakSet
 import trio
 
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, QuorateError, SessionLost, Unavailable
-from quorate.primitives.handle import Handle
+from quorate.primitives.handle import Handle, together
 from quorate.primitives.holding import CALLER, RELEASE_SECONDS, Held
 from quorate.router.blocking.waits import reached
 from quorate.router.client.client import Client
@@ -67,9 +68,9 @@ class Call:
     """
 
     __slots__ = (
-        "_arguments", "_caller", "_is_withdrawn", "_method", "_options", "_waiting", "_what", "delivery",
-        "enter_span", "error", "finished", "future", "has_begun", "is_given_up", "is_over", "is_taken",
-        "is_withdrawing", "made", "result", "scope", "timeout",
+        "_arguments", "_caller", "_is_claimed", "_is_withdrawn", "_method", "_options", "_waiting", "_what",
+        "delivery", "enter_span", "error", "finished", "future", "has_begun", "is_given_up", "is_over",
+        "is_taken", "is_withdrawing", "made", "result", "scope", "timeout",
     )  # fmt: skip
 
     def __init__(
@@ -107,6 +108,7 @@ class Call:
         self._waiting: threading.Lock | None = None
         """Locked while the caller that has given up waits for the withdrawal."""
         self.future: Future[Any] | None = None
+        self._is_claimed: bool | None = None
         self.enter_span: Callable[[], object] | None = None
         """Makes the caller's span the current one, if the program traces its calls."""
 
@@ -137,6 +139,16 @@ class Call:
         """What the caller gets."""
         return self.result if self.made is None else self.made(self.result)
 
+    def is_wanted(self) -> bool:
+        """Returns False if the call's ``Future`` was cancelled."""
+        return self.future is None or not self.future.cancelled()
+
+    def claim(self) -> bool:
+        """Keeps the call's ``Future`` from being cancelled from now on. Returns False if it was cancelled."""
+        if self._is_claimed is None:
+            self._is_claimed = self.future is None or self.future.set_running_or_notify_cancel()
+        return self._is_claimed
+
     def take(self) -> bool:
         """Hands the outcome to the caller. Returns False if the client was closed before."""
         self.is_taken = not self.is_given_up
@@ -148,9 +160,10 @@ class Call:
             return
         self.is_withdrawing = True
         try:
-            if isinstance(self.result, Releasable):
-                with suppress(QuorateError), trio.move_on_after(RELEASE_SECONDS, shield=True):
-                    await self.result.release()
+            results = self.result if isinstance(self.result, list) else [self.result]
+            if results and isinstance(results[0], Releasable):
+                with trio.move_on_after(RELEASE_SECONDS, shield=True):
+                    await together([partial(_release, granted) for granted in results])
                 self.delivery.acknowledge()
             else:
                 await self.delivery.withdraw()
@@ -169,6 +182,11 @@ class Call:
         self._waiting = waiting
         if self._is_withdrawn:
             self.withdrawn()
+
+
+async def _release(granted: Releasable) -> None:
+    with suppress(QuorateError):  # The cluster releases it when the lease ends.
+        await granted.release()
 
 
 class Opening(Openers):
@@ -418,7 +436,7 @@ class Connection:
         if future is None:
             call.finished.release()
             return True
-        if not future.set_running_or_notify_cancel():
+        if not call.claim():
             return False
         error = self._error(call)
         if error is None:

@@ -208,7 +208,7 @@ class Writer:
         elif isinstance(node, ast.AsyncFunctionDef) or outer in CALLS:
             result = inner.elts[-1] if outer in CALLS and isinstance(inner, ast.Tuple) else inner
             result = result if outer in CALLS else returns
-            how = "_obtain" if self._is_twin(result, module) else "_call"
+            how = "_obtain" if self._is_twin(_element(result, "list") or result, module) else "_call"
             returned = self._type(result, module)
             if any("Callable[" in ast.unparse(one.annotation) for one in _parameters(node) if one.annotation):
                 how = "_call_here"
@@ -233,7 +233,7 @@ class Writer:
         defaults: list[ast.expr | None] = [None] * (len(positional) - len(given.defaults))
         for one, default in zip(positional, [*defaults, *given.defaults], strict=True):
             parameters.append(self._parameter(module, one, default))
-            arguments.append(_passed(one))
+            arguments.append(self._passed(module, one))
         if given.vararg is not None:
             parameters.append(f"*{self._parameter(module, given.vararg, None)}")
             arguments.append(f"*{given.vararg.arg}")
@@ -243,13 +243,20 @@ class Writer:
             if one.arg == "timeout":
                 raise Unsupported("the blocking method has an argument `timeout` of its own")
             parameters.append(self._parameter(module, one, default))
-            arguments.append(f"{one.arg}={_passed(one)}")
+            arguments.append(f"{one.arg}={self._passed(module, one)}")
         if waits:
             parameters.append("timeout: float | None = None")
         if given.kwarg is not None:
             parameters.append(f"**{self._parameter(module, given.kwarg, None)}")
             arguments.append(f"**{given.kwarg.arg}")
         return parameters, arguments
+
+    def _passed(self, module: Module, one: ast.arg) -> str:
+        """An argument as it is passed on. The client's thread must not run what a lazy iterable does."""
+        element = _element(one.annotation, "Iterable")
+        if element is None:
+            return one.arg
+        return f"self._inners({one.arg})" if self._is_twin(element, module) else f"list({one.arg})"
 
     def _parameter(self, module: Module, one: ast.arg, default: ast.expr | None) -> str:
         shown = one.arg if one.annotation is None else f"{one.arg}: {self._type(one.annotation, module)}"
@@ -351,10 +358,9 @@ def _parameters(node: ast.FunctionDef | ast.AsyncFunctionDef) -> list[ast.arg]:
     return [*node.args.posonlyargs, *node.args.args, *node.args.kwonlyargs]
 
 
-def _passed(one: ast.arg) -> str:
-    """An argument as it is passed on. The client's thread must not run what a lazy iterable does."""
-    is_lazy = one.annotation is not None and ast.unparse(one.annotation).startswith("Iterable[")
-    return f"list({one.arg})" if is_lazy else one.arg
+def _element(node: ast.expr | None, container: str) -> ast.expr | None:
+    """The ``T`` of ``container[T]``; None for other types."""
+    return node.slice if isinstance(node, ast.Subscript) and ast.unparse(node.value) == container else None
 
 
 # --- Docstrings --------------------------------------------------------------------------------------

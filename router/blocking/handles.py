@@ -6,7 +6,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any
 
 from quorate.primitives import codec
@@ -22,13 +22,13 @@ from quorate.primitives.kv import KvHistory
 from quorate.primitives.kv_lease import LeaseInfo, Numbered
 from quorate.primitives.kv_steps import AnyStep, Check, KvEntry, TransactionResult
 from quorate.primitives.log import LogEntry, LogInfo
-from quorate.primitives.map import _ANY, Entry
+from quorate.primitives.map import _ANY, Added, Entry
 from quorate.primitives.position import Position
 from quorate.primitives.ranges import Page
 from quorate.primitives.read_write_lock import ReadWriteHolder
 from quorate.primitives.semaphore import PermitCounts, PermitHolder
 from quorate.primitives.watch import BUFFER_BYTES
-from quorate.primitives.work_queue import TaskInfo, WorkStats
+from quorate.primitives.work_queue import TaskInfo, WorkLimits, WorkStats
 from quorate.router.blocking.remote import Acquirer, ClientBase, Entering, Held, Items, Remote, Watch
 from quorate.router.client.catalog import Listing
 from quorate.router.shardmap import ShardMap
@@ -486,18 +486,48 @@ class Map(KeyedHandle):
         """Lets the entry expire ``ttl`` seconds from now, or never with None, and keeps its value. Returns
         False if there is no entry.
 
-        It reads the entry and puts the same value again, unless another client has changed the entry in
-        between; then it begins anew. So no change is lost. The entry gets a new revision, watches report a
-        ``put``, and an entry of a session no longer ends with it.
+        The entry gets a new revision, watches report a ``put``, and an entry of a session no longer ends with
+        it.
         """
         return self._call(timeout, "set_ttl", key, ttl)
 
-    def increment(self, key: Key, n: int = 1, *, timeout: float | None = None) -> int:
+    def increment(self, key: Key, n: int = 1, *, create: bool = True, timeout: float | None = None) -> int:
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
-        as 0. The expiry stays. Raises TypeError if the value is no int, and OverflowRefused if the sum is
-        beyond 64 bits; then nothing changes.
+        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is no
+        int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes.
         """
-        return self._call(timeout, "increment", key, n)
+        return self._call(timeout, "increment", key, n, create=create)
+
+    def add_once(
+        self, key: Key, member: Key, *, ttl: float | None = None, timeout: float | None = None
+    ) -> Added:  # fmt: skip
+        """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
+        of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
+
+        A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
+        now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
+        again. Raises TypeError if the value is no int.
+        """
+        return self._call(timeout, "add_once", key, member, ttl=ttl)
+
+    def wait_for(self, keys: Collection[Key], *, timeout: float | None = None) -> dict[Key, codec.Value]:
+        """Waits until each of these keys has had an entry, and returns the values that it found.
+
+        It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
+        share their prefix. It may miss an entry that is removed again at once.
+        """
+        return self._call(timeout, "wait_for", keys)
+
+    def wait_for_change(
+        self, revisions: Mapping[Key, int], *, timeout: float | None = None
+    ) -> dict[Key, Entry | None]:  # fmt: skip
+        """Waits until at least one key no longer has the revision that is given for it, where 0 means no
+        entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
+
+        It returns at once if a key has changed already, so no change between two calls is missed. It watches
+        keys as :meth:`wait_for` does.
+        """
+        return self._call(timeout, "wait_for_change", revisions)
 
     def compute(
         self, key: Key, function: Callable[[Any], codec.Value], default: Any = None, *,
@@ -1258,19 +1288,25 @@ class WorkQueue(Handle):
     """
 
     def submit(
-        self, value: codec.Value, *, priority: int = 0, delay: float = 0.0, timeout: float | None = None
+        self, value: codec.Value, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
+        timeout: float | None = None
     ) -> int:  # fmt: skip
-        """Adds a task and returns its id. Workers get it after ``delay`` seconds."""
-        return self._call(timeout, "submit", value, priority=priority, delay=delay)
+        """Adds a task and returns its id. Workers get it after ``delay`` seconds.
+
+        With ``ttl``, the task waits for a worker until that many seconds from now, and is then removed;
+        watches report ``expired``. It never ends early, but a worker may get it a little later. A worker that
+        has the task keeps it, and a dead letter stays. A task that returns after that time is removed.
+        """
+        return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl)
 
     def submit_many(
         self, values: Iterable[codec.Value], *, priority: int = 0, delay: float = 0.0,
-        timeout: float | None = None
+        ttl: float | None = None, timeout: float | None = None
     ) -> list[int]:  # fmt: skip
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none.
         """
-        return self._call(timeout, "submit_many", list(values), priority=priority, delay=delay)
+        return self._call(timeout, "submit_many", list(values), priority=priority, delay=delay, ttl=ttl)
 
     def work(
         self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
@@ -1302,9 +1338,50 @@ class WorkQueue(Handle):
         """
         return self._obtain(timeout, "take", limit=limit, retry_in=retry_in)
 
+    def try_take(
+        self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
+    ) -> Task | None:  # fmt: skip
+        """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
+        queue's limits permit none.
+        """
+        return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in)
+
+    def take_many(
+        self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0,
+        timeout: float | None = None
+    ) -> list[Task]:  # fmt: skip
+        """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
+        order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
+        """
+        return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in)
+
+    def complete_many(self, tasks: Iterable[Task], *, timeout: float | None = None) -> list[bool]:
+        """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
+        whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client.
+        """
+        return self._call(timeout, "complete_many", self._inners(tasks))
+
+    def set_limits(
+        self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
+        running: int | None = None, timeout: float | None = None
+    ) -> None:  # fmt: skip
+        """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
+
+        - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
+          ``burst`` tasks may start together: by default one, and those of another 50 ms.
+        - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep what they have.
+
+        Setting the same rate again does not let more tasks start, so each worker may call this.
+        """
+        return self._call(timeout, "set_limits", rate=rate, per=per, burst=burst, running=running)
+
+    def limits(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> WorkLimits:
+        """Returns what :meth:`set_limits` has set."""
+        return self._call(timeout, "limits", read=read)
+
     def retry(self, id: int, *, timeout: float | None = None) -> bool:
-        """Offers a dead letter or a delayed task to workers at once, with all its attempts. Returns False if
-        the task is neither.
+        """Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
+        to live. Returns False if the task is neither.
         """
         return self._call(timeout, "retry", id)
 
@@ -1326,9 +1403,13 @@ class WorkQueue(Handle):
         """Returns the number of tasks that are not completed, without the dead letters."""
         return self._call(timeout, "size", read=read)
 
-    def clear(self, *, timeout: float | None = None) -> None:
-        """Removes all tasks at once, also those that workers have, and the dead letters."""
-        return self._call(timeout, "clear")
+    def clear(self, *, waiting_only: bool = False, timeout: float | None = None) -> int | None:
+        """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
+
+        With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. It takes a
+        round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
+        """
+        return self._call(timeout, "clear", waiting_only=waiting_only)
 
     def tasks(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo]:
         """Iterates over all tasks by id, with ``for``, dead letters included. Each page of up to 1,000
@@ -1346,8 +1427,9 @@ class WorkQueue(Handle):
     ) -> Watch:  # fmt: skip
         """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
         ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
-        an attempt or a :meth:`retry`, and ``died`` when it becomes a dead letter; ``cleared`` means all.
-        An event's key is the task's id. The options are those of :meth:`Map.watch`.
+        an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its
+        time to live ends; ``cleared`` means all. An event's key is the task's id. The options are those
+        of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager
 from copy import copy
@@ -47,6 +47,8 @@ class Remote:
         self._connection = sessions.connection
         self._inner = path(self._connection.opening) if inner is None and path is not None else inner
         self._is_submitting = False
+        self._original: Self | None = None
+        """In the copy that ``Client.submit`` calls: the object that the program has."""
 
     def _find(self) -> Any:
         """Returns the async object of this process."""
@@ -82,7 +84,13 @@ class Remote:
         return self._run(Call(method, arguments, options, made=self._adopt, timeout=timeout))
 
     def _adopt(self, inner: Any) -> Any:
+        if isinstance(inner, list):
+            return [self._adopt(one) for one in inner]
         return None if inner is None else _KINDS[type(inner).__name__](self._sessions, None, inner)
+
+    def _inners(self, given: Iterable[Any]) -> list[Any]:
+        """The async objects that blocking ones stand for. The async method refuses what is neither."""
+        return [one._find() if isinstance(one, Remote) else one for one in given]
 
     def _call_here(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method that takes a function, which has to run in the calling thread."""
@@ -110,6 +118,8 @@ class Remote:
         """Returns the blocking iterator for what a method returns for ``async for``. A watch begins at once,
         and has every change made from then on."""
         items = self._limited(timeout, name, self._open(name, *arguments, **options))
+        if self._is_submitting:
+            return self._run(Call(items._start, what=items._what, made=lambda _: items, timeout=timeout))
         if isinstance(items._inner, AbstractAsyncContextManager):
             items._begin()
         return items
@@ -385,21 +395,24 @@ class Items(Remote, Iterator[T]):
 
     def __init__(self, sessions: Sessions, path: Path | None, inner: Any = None) -> None:
         super().__init__(sessions, path, inner)
-        self._beginning: Final = threading.Lock()
+        self._beginning: Final = trio.Lock()
 
     def _begin(self) -> Feed:
-        if self._feed is not None:
-            return self._feed
-        with self._beginning:  # A second feed would take items that no thread gets.
+        while self._feed is None:
+            self._find()
+            self._connection.wait(Call(self._start, what=self._what, timeout=self._timeout))
+        return self._feed
+
+    async def _start(self) -> None:
+        """Starts the feed, unless there is one. On the client's thread."""
+        async with self._beginning:  # A second feed would take items that no thread gets.
             if self._feed is None:
-                feed = Feed(self._connection, self._find())
-                self._connection.wait(Call(feed.start, what=self._what, timeout=self._timeout))
+                feed = await Feed(self._connection, self._inner).start()
+                self._position = feed.position
                 self._feed = feed
                 if self._is_closed:  # By another thread or a signal handler, which had no feed to close.
-                    self._connection.post(feed.close)
-                self._position = feed.position
+                    feed.close()
                 finalize(self, self._connection.post, feed.close).atexit = False
-            return self._feed
 
     def __iter__(self) -> Self:
         """Returns itself."""
@@ -430,6 +443,71 @@ class Items(Remote, Iterator[T]):
             if taken is None and end is not None:
                 raise end.with_traceback(None)
         raise StopIteration
+
+    def next(self) -> T:
+        """Waits for the next item, as ``next(items)`` does: raises StopIteration at the end.
+
+        ``client.submit(events.next)`` waits without a thread. A future that is cancelled takes no item."""
+        items = self._original
+        if items is None:
+            return self.__next__()
+
+        async def take() -> T | None:
+            taken = await items._take(call.claim)
+            if not taken:
+                call.error = StopIteration()  # A coroutine cannot raise it.
+            return taken[0] if taken else None
+
+        self._find()
+        call = Call(take, what=self._what, timeout=self._timeout)
+        future: T = self._run(call)
+        return future
+
+    def each(self, callback: Callable[[T], object]) -> None:
+        """Calls ``callback`` with each item until the iteration ends. Raises what either of them raises.
+
+        ``client.submit(events.each, callback)`` does so without a thread and without a time limit. The
+        callback then runs in the client's thread, so it must be quick and must not wait for the client.
+        :meth:`close` ends the iteration. Cancelling the future leaves further items to later calls."""
+        items = self._original
+        if items is None:
+            for item in self:
+                callback(item)
+            return None
+
+        async def follow() -> None:
+            while taken := await items._take(call.is_wanted):
+                callback(taken[0])
+
+        self._find()
+        call = Call(follow, what=self._what)
+        future: None = self._run(call)
+        return future
+
+    async def _take(self, is_wanted: Callable[[], bool]) -> list[T]:
+        """Like :meth:`__next__`, on the client's thread. Returns the item in a list, which is empty at the
+        end, and if ``is_wanted`` says no when the item is there."""
+        while self._feed is None:
+            await self._start()
+        feed = self._feed
+        try:
+            while not self._is_closed:
+                number, taken = feed.first()
+                if taken is None and feed.end is None:
+                    await feed.more()
+                elif taken is None and feed.end is not None and not isinstance(feed.end, StopIteration):
+                    raise feed.end.with_traceback(None)
+                elif taken is None or not is_wanted():
+                    break
+                elif feed.next == number:  # Otherwise another thread was quicker.
+                    feed.next = number + 1
+                    item, self._position = taken
+                    return [self._adopt(item) if isinstance(item, holding.Held) else item]
+        except BaseException:
+            feed.interrupted()
+            raise
+        feed.interrupted()
+        return []
 
     def close(self) -> None:
         """Ends the iteration, without waiting for the cluster. Leaving a ``with`` block does the same, and so
@@ -488,12 +566,15 @@ class ClientBase(Remote):
         of the client, or of a handle or lock of it. Calls that wait at the same time take effect in any
         order. Cancelling the future withdraws the call: a lock that it waited for is not acquired. Callbacks
         of the future run in the client's thread, so they must be quick and must not wait for the client.
+
+        Watches and other iterators need no thread either: ``client.submit(users.watch)`` begins one, and
+        ``client.submit(events.each, callback)`` or ``client.submit(events.next)`` reads it.
         """
         owner, function = getattr(method, "__self__", None), getattr(method, "__func__", None)
         if not isinstance(owner, Remote) or function is None:
             raise TypeError(f"submit takes a method of this client, such as jobs.take, not {method!r}")
         submitting = copy(owner)
-        submitting._is_submitting = True
+        submitting._is_submitting, submitting._original = True, owner
         future = function(submitting, *args, **kwargs)
         if not isinstance(future, Future):
             raise TypeError(f"{method.__name__} does not return after one wait: call it directly")

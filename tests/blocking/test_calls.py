@@ -319,8 +319,8 @@ def test_a_lock_that_is_released_names_the_grant(client: Client) -> None:
 
 
 def test_a_future_takes_only_calls_that_wait(client: Client) -> None:
-    with pytest.raises(TypeError, match="watch does not return after one wait"):
-        client.submit(client.map("a map").watch)
+    with pytest.raises(TypeError, match="cached does not return after one wait"):
+        client.submit(client.map("a map").cached)
     with pytest.raises(TypeError, match="submit takes a method of this client"):
         client.submit(time.sleep, 1)
 

@@ -54,6 +54,7 @@ METHODS: dict[str, Callable[[Client], Callable[..., Any]]] = {
     "take": lambda client: client.queue("one element").take,
     "poll": lambda client: client.queue("one element").poll,
     "task": lambda client: client.work_queue("one task").take,
+    "tried task": lambda client: client.work_queue("one task").try_take,
     "permit": lambda client: client.semaphore("one permit", permits=1).acquire,
     "term": lambda client: client.election("one term").stand,
     "lock": lambda client: client.lock("one lock").acquire,
@@ -75,7 +76,7 @@ def assert_is_there(url: str, kind: str) -> None:
     with quorate.blocking.connect(url) as client:
         taken = METHODS[kind](client)(timeout=5)
         assert taken is not None
-        assert kind != "task" or taken.attempt == 1
+        assert not kind.endswith("task") or taken.attempt == 1
 
 
 def test_a_result_that_a_signals_handler_keeps_from_its_caller_goes_to_the_next_one(
@@ -85,6 +86,20 @@ def test_a_result_that_a_signals_handler_keeps_from_its_caller_goes_to_the_next_
     with handling(stop), pytest.raises(Stopped):
         METHODS[kind](client)()
     assert_is_there(node.url, kind)
+
+
+def test_all_tasks_that_a_signals_handler_keeps_from_their_caller_go_to_the_next_one(
+    client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    jobs = client.work_queue("several tasks")
+    jobs.submit_many(range(30))
+    signal_after(monkeypatch, Call, "outcome")
+    with handling(stop), pytest.raises(Stopped):
+        jobs.take_many(30)
+    tasks = []
+    while len(tasks) < 30:
+        tasks += jobs.take_many(30, timeout=30)
+    assert {task.attempt for task in tasks} == {1}
 
 
 def test_a_result_that_arrives_as_its_future_is_cancelled_goes_to_the_next_caller(

@@ -247,10 +247,10 @@ def _task_finished_by_a_former_worker(patch: Patch) -> None:
     finish = workops._finish
 
     def trusting(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
-        task = workops._find(ctx, workops._state(ctx), args[0])
+        task = workops.find(ctx, workops.state_of(ctx), args[0])
         if op != workops.Op.COMPLETE or task is None or task.state != workops.TaskState.ASSIGNED:
             return finish(ctx, op, args, body)
-        workops._put(ctx, args[0], task._replace(session=ctx.session, token=args[1]))
+        workops.tasks.put(ctx, args[0], task._replace(session=ctx.session, token=args[1]))
         return finish(ctx, op, args, body)
 
     swap(patch, workops, "_finish", trusting)

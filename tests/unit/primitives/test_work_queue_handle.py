@@ -8,23 +8,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import ConfigMismatch, SessionLost
 from quorate.primitives.work_queue import Task, TaskInfo, WorkQueue, WorkStats
-from tests.helpers.local_group import Group
-from tests.helpers.local_port import LocalPort
-
-
-class Pair:
-    """Two clients of one work queue."""
-
-    def __init__(self) -> None:
-        self.group = Group()
-        self.near = LocalPort(self.group)
-        self.far = LocalPort(self.group)
-        self.queue = WorkQueue(self.near, "", "w")
-        self.other = WorkQueue(self.far, "", "w")
-
-    def pass_time(self, seconds: float) -> None:
-        self.group.now_ms += round(seconds * 1000) + 1
-        self.group.settle()
+from tests.helpers.work_queues import Pair
 
 
 @pytest.fixture

@@ -9,67 +9,18 @@ import pytest
 from quorate.primitives import work_queue_machine as workops
 from quorate.primitives.errors import Code
 from quorate.primitives.line import SLICE_WAITERS
-from quorate.primitives.pages import decode_page
-from quorate.primitives.records import Answer
 from quorate.primitives.work_queue_machine import (
     INFO,
-    LOST_MAX,
     SLICE_HELD,
-    SLICE_ROWS,
-    SLICE_SERVED,
     STATS,
     SUBMIT_MAX,
-    TASK,
     Op,
     QueryOp,
-    WorkQueueMachine,
 )
-from tests.helpers.local_group import OnePrimitive, Session
+from quorate.primitives.work_queue_tasks import LOST_MAX, SLICE_ROWS, SLICE_SERVED
+from tests.helpers.work_queues import OneWorkQueue, opened
 
 FINISHING = [(Op.COMPLETE, []), (Op.FAIL, [0]), (Op.FAIL, [None]), (Op.RELEASE, []), (Op.EXTEND, [5])]
-
-
-class OneWorkQueue(OnePrimitive):
-    """A work queue in a group, spoken to in bytes."""
-
-    def __init__(self, attempts: int | None = None) -> None:
-        config = None if attempts is None else attempts.to_bytes(8, "big")
-        super().__init__("w", WorkQueueMachine.TYPE, kept=(Op.TAKE,), config=config)
-
-    def submit(self, *values: bytes, priority: int = 0, delay_ms: int = 0) -> int:
-        args = [priority, delay_ms, *map(len, values)]
-        answer = self.do(self.creator, Op.SUBMIT, *args, body=b"".join(values))
-        assert answer.code == Code.OK
-        return int.from_bytes(answer.result, "big")
-
-    def take(self, session: Session, limit_ms: int = 0) -> tuple[int, int, int, bytes]:
-        """The id, the token, the attempt and the value of a task that is there."""
-        return opened(self.do(session, Op.TAKE, limit_ms))
-
-    def given(self, session: Session, at: int) -> bytes | None:
-        """The value that the command of that number was given so far."""
-        answer = session.answers.get((self.slot, at))
-        return None if answer is None or answer.code != Code.OK else opened(answer)[3]
-
-    def counts(self) -> tuple[int, ...]:
-        """Ready, delayed, assigned and dead tasks; checked against the listings."""
-        found = STATS.unpack(self.ask(QueryOp.STATS).result)
-        page, more = decode_page(self.ask(QueryOp.PAGE, b"", 1000, True).result)
-        states = [INFO.unpack_from(row)[3] for _, row in page]
-        assert more or tuple(states.count(state) for state in range(4)) == found[:4]
-        dead, more = decode_page(self.ask(QueryOp.DEAD_PAGE, b"", 1000, False).result)
-        assert more or len(dead) == found[3]
-        return tuple(found[:4])
-
-    def pass_time(self, ms: int) -> None:
-        self.group.now_ms += ms
-        self.group.settle()
-
-
-def opened(answer: Answer) -> tuple[int, int, int, bytes]:
-    assert answer.code == Code.OK
-    id, token, attempt, _ = TASK.unpack_from(answer.result)
-    return id, token, attempt, answer.result[TASK.size :]
 
 
 @pytest.fixture
