@@ -1,0 +1,330 @@
+"""The AMQP methods that kombu calls on a channel."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from itertools import count
+from operator import methodcaller
+from typing import Any, Final
+from uuid import uuid4
+
+from amqp.exceptions import ChannelError, PreconditionFailed
+from amqp.protocol import queue_declare_ok_t
+from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
+
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, connection_errors, logger
+from quorate.ops.integrations.celery.broker.connection import Connection
+from quorate.ops.integrations.celery.broker.deliveries import Consumer, Deliveries, Delivery
+from quorate.ops.integrations.celery.broker.envelopes import seal, shorter
+from quorate.ops.integrations.celery.broker.local_queues import LocalQueue, log_entry
+from quorate.ops.integrations.celery.broker.shared_queues import Prefetcher, SharedDelivery
+
+AUTO_DELETE_SECONDS: Final = 60.0
+"""A shared queue with ``auto_delete`` outlives its consumers at least this long, so that they can connect
+again."""
+_TTL_MIN: Final = 0.001
+_ARGUMENTS: Final = frozenset({"x-expires", "x-max-priority", "x-message-ttl", "x-queue-type"})
+"""Arguments that shared queues honor or do not need: every one is replicated and has priorities."""
+
+_ACKNOWLEDGE: Final = methodcaller("acknowledge")
+_REQUEUE: Final = methodcaller("requeue")
+_ids: Final = count(1)
+
+
+def _argument(arguments: Mapping[str, Any], name: str) -> int | None:
+    value = arguments.get(name)
+    if value is not None and (type(value) is not int or value < 0):
+        raise ValueError(f"the queue argument {name!r} is {value!r}; set it to a whole number from 0")
+    return value
+
+
+def _seconds(arguments: Mapping[str, Any], name: str) -> float | None:
+    milliseconds = _argument(arguments, name)
+    return None if milliseconds is None else milliseconds / 1000
+
+
+class Channel(StdChannel):
+    """A kombu channel. Any thread may acknowledge and reject its messages."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection: Connection | None = connection
+        """None once the channel is closed, which is how kombu tells."""
+        self.channel_id: Final = next(_ids)
+        self.deliveries: Final = Deliveries(self, connection.inbox)
+        self._timeout: Final = connection.options.call_timeout
+        connection.channels.append(self)
+
+    @property
+    def is_open(self) -> bool:
+        """Whether it can be used."""
+        return self.connection is not None
+
+    @property
+    def _open(self) -> Connection:
+        if self.connection is None:
+            raise BrokerUnavailable("the channel is closed, and its unacknowledged messages were requeued")
+        return self.connection
+
+    @property
+    def _receiving(self) -> Connection:
+        connection = self._open
+        connection.require_own_process()
+        return connection
+
+    def _local(self, queue: str) -> LocalQueue | None:
+        local = self._open.local_queues.by_name.get(queue)
+        if local is not None:
+            self._open.require_own_process()
+        return local
+
+    # --- Exchanges and queues -------------------------------------------------------------------------
+
+    @connection_errors()
+    def exchange_declare(
+        self, exchange: str = "", type: str | None = "direct", passive: bool = False, **_: Any
+    ) -> None:
+        """Creates an exchange. It stays until it is deleted."""
+        if exchange and passive:
+            self._open.topology.type_of(exchange)
+        elif exchange:
+            self._open.topology.declare_exchange(exchange, type or "direct")
+
+    @connection_errors()
+    def exchange_delete(self, exchange: str, if_unused: bool = False, **_: Any) -> None:
+        """Removes an exchange and its bindings."""
+        topology = self._open.topology
+        if if_unused and any(bound == exchange for bound, _, _ in topology.bindings()):
+            raise PreconditionFailed(f"the exchange {exchange!r} has bindings; remove them first")
+        topology.delete_exchange(exchange)
+
+    def exchange_bind(self, destination: str = "", source: str = "", **_: Any) -> None:
+        """Raises ChannelError."""
+        raise ChannelError(f"Quorate cannot bind the exchange {destination!r}; bind its queues to {source!r}")
+
+    exchange_unbind = exchange_bind
+
+    def prepare_queue_arguments(self, arguments: dict[str, Any], **options: Any) -> Any:
+        """Adds the settings of a ``kombu.Queue`` to its arguments, under RabbitMQ's names."""
+        return to_rabbitmq_queue_arguments(arguments, **options)
+
+    @connection_errors()
+    def queue_declare(
+        self, queue: str = "", passive: bool = False, durable: bool = False, exclusive: bool = False,
+        auto_delete: bool = False, arguments: Mapping[str, Any] | None = None, **_: Any,
+    ) -> Any:  # fmt: skip
+        """Creates a queue. Returns its name, and the numbers of ready messages and of waiting consumers."""
+        connection, arguments, queue = self._open, arguments or {}, queue or f"amq.gen-{uuid4().hex}"
+        ttl, expires = _seconds(arguments, "x-message-ttl"), _seconds(arguments, "x-expires")
+        if self._local(queue) is None:
+            if passive:
+                connection.topology.require_queue(queue)
+            # Celery before 5.7 declares its queues for remote control and events in the second way.
+            elif exclusive or (auto_delete and not durable and expires is not None):
+                length = _argument(arguments, "x-max-length")
+                connection.watch_session()
+                connection.local_queues.add(
+                    LocalQueue(queue, connection.inbox, ttl=ttl, length=length, auto_delete=auto_delete)
+                )
+            else:
+                if ignored := sorted(arguments.keys() - _ARGUMENTS):
+                    logger.warning("Quorate ignores %s of the queue %r", ", ".join(ignored), queue)
+                connection.topology.declare_queue(queue, ttl, is_temporary=auto_delete or expires is not None)
+                if auto_delete:
+                    connection.auto_deleted.add(queue)
+                if expires is not None:
+                    connection.watch_session()
+                    connection.topology.make_temporary(queue, expires)
+        return queue_declare_ok_t(queue, *self._counts(queue))
+
+    def _counts(self, queue: str) -> tuple[int, int]:
+        connection = self._open
+        if (local := self._local(queue)) is not None:
+            with connection.inbox.changed:
+                return len(local), 0
+        self._flush()
+        stats = connection.topology.work_queue(queue).stats(timeout=self._timeout)
+        return stats.ready, stats.waiting
+
+    def _flush(self) -> None:
+        """Makes the next call see this connection's acknowledgements and rejections."""
+        if not self._open.is_forked:
+            self._open.outcomes.flush(self._timeout)
+
+    @connection_errors()
+    def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        """Binds a queue to an exchange. The exchange without a name needs no bindings."""
+        if not exchange:
+            return
+        if (local := self._local(queue)) is not None:
+            self._open.local_queues.bind(local, exchange, routing_key or "")
+        else:
+            self._open.topology.bind(exchange, routing_key or "", queue)
+
+    @connection_errors()
+    def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
+        """Removes a binding."""
+        if (local := self._local(queue)) is not None:
+            self._open.local_queues.unbind(local, exchange, routing_key or "")
+        else:
+            self._open.topology.unbind(exchange, routing_key or "", queue)
+
+    @connection_errors()
+    def get_bindings(self) -> list[dict[str, str]]:
+        """Returns the bindings of shared queues, as RabbitMQ's management does."""
+        names = ("source", "routing_key", "destination")
+        return [dict(zip(names, binding, strict=True)) for binding in self._open.topology.bindings()]
+
+    @connection_errors()
+    def queue_purge(self, queue: str, **_: Any) -> int:
+        """Removes the messages that no consumer has, also those with an ETA, and returns their number."""
+        connection = self._open
+        if (local := self._local(queue)) is not None:
+            with connection.inbox.changed:
+                return local.clear()
+        self._flush()
+        return connection.topology.work_queue(queue).clear(waiting_only=True, timeout=self._timeout) or 0
+
+    @connection_errors()
+    def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> int:
+        """Removes a queue, and returns the number of its ready messages."""
+        connection = self._open
+        if self._local(queue) is not None:
+            if if_empty and self._counts(queue)[0]:
+                raise PreconditionFailed(f"the queue {queue!r} has messages; purge it first")
+            return connection.local_queues.delete(queue)
+        self._flush()
+        stats = connection.topology.work_queue(queue).stats(timeout=self._timeout)
+        if if_empty and stats.ready + stats.delayed + stats.assigned:
+            raise PreconditionFailed(f"the queue {queue!r} has messages; purge it first")
+        if if_unused and stats.waiting + stats.assigned:
+            raise PreconditionFailed(f"the queue {queue!r} has consumers; cancel them first")
+        connection.topology.delete_queue(queue)
+        return stats.ready
+
+    # --- Publishing -----------------------------------------------------------------------------------
+
+    def prepare_message(
+        self, body: Any, priority: int | None = None, content_type: str | None = None,
+        content_encoding: str | None = None, headers: dict[str, Any] | None = None,
+        properties: dict[str, Any] | None = None,
+    ) -> dict[str, Any]:  # fmt: skip
+        """Returns the argument for :meth:`basic_publish`."""
+        return {
+            "body": body, "content_type": content_type, "content_encoding": content_encoding,
+            "headers": headers or {}, "properties": {"priority": priority, **(properties or {})},
+        }  # fmt: skip
+
+    def basic_publish(
+        self, message: dict[str, Any], exchange: str = "", routing_key: str = "", mandatory: bool = False,
+        timeout: float | None = None, confirm_timeout: float | None = None, **_: Any,
+    ) -> None:  # fmt: skip
+        """Returns when a majority of each queue's replicas has the message on disk."""
+        connection, exchange, key = self._open, exchange or "", routing_key or ""
+        topology, limit = connection.topology, confirm_timeout or timeout or self._timeout
+        envelope = seal(message, exchange, key, connection.options.eta_lead)
+        with connection_errors():
+            route = topology.route(exchange, key)
+            if mandatory and not route.queues and not route.to_log:
+                raise ChannelError(f"no queue is bound to {exchange!r} for the key {key!r}; bind one first")
+            for queue, queue_ttl in route.queues.items():
+                ttl = shorter(envelope.ttl, queue_ttl)
+                topology.work_queue(queue).submit(
+                    envelope.value, priority=envelope.priority, delay=envelope.delay,
+                    ttl=None if ttl is None else envelope.delay + max(ttl, _TTL_MIN), timeout=limit,
+                )  # fmt: skip
+            if route.to_log:
+                topology.log(exchange).append(log_entry(envelope), timeout=limit)
+
+    # --- Receiving ------------------------------------------------------------------------------------
+
+    def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, a_global: bool = False) -> None:
+        """Limits the unacknowledged messages of each consumer, at once. 0 means no limit."""
+        if type(prefetch_count) is not int or prefetch_count < 0:
+            raise ValueError(f"the prefetch count is {prefetch_count!r}; set it to a whole number from 0")
+        self._receiving.watch_session()
+        self.deliveries.set_prefetch_count(prefetch_count)
+
+    @connection_errors()
+    def basic_consume(
+        self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str = "", **_: Any
+    ) -> str:
+        """Starts a consumer and returns its tag."""
+        connection, tag = self._receiving, consumer_tag or uuid4().hex
+        connection.watch_session()
+        supply: LocalQueue | Prefetcher | None = self._local(queue)
+        if supply is None:
+            connection.topology.adopt_queue(queue)
+            if queue in connection.auto_deleted:
+                connection.topology.make_temporary(queue, AUTO_DELETE_SECONDS)
+            tasks = connection.topology.work_queue(queue)
+            supply = Prefetcher(connection.cluster, connection.inbox, connection.outcomes, tasks)
+        self.deliveries.add(Consumer(self.deliveries, tag, supply, callback, no_ack=bool(no_ack)))
+        return tag
+
+    def basic_cancel(self, consumer_tag: str, **_: Any) -> None:
+        """Stops a consumer. Its unacknowledged messages stay with the channel."""
+        connection = self.connection
+        if connection is None or connection.is_forked:
+            return
+        with connection.inbox.changed:
+            consumer = self.deliveries.cancel(consumer_tag)
+            queue = None if consumer is None else consumer.supply
+            if isinstance(queue, LocalQueue) and queue.auto_delete and self._local(queue.name) is queue:
+                others = (other.deliveries.consumers.values() for other in connection.channels)
+                if not any(each.supply is queue for consumers in others for each in consumers):
+                    connection.local_queues.delete(queue.name)
+
+    @connection_errors()
+    def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
+        """Returns the next message, or None if no message is ready."""
+        while (delivery := self._next(queue)) is not None:
+            if (message := self.deliveries.open(delivery, None, no_ack=bool(no_ack))) is not None:
+                return message
+        return None
+
+    def _next(self, queue: str) -> Delivery | None:
+        connection = self._receiving
+        if (local := self._local(queue)) is not None:
+            with connection.inbox.changed:
+                return local.pop() if len(local) else None
+        self._flush()
+        tasks = connection.topology.work_queue(queue)
+        task = tasks.try_take(timeout=self._timeout)
+        return None if task is None else SharedDelivery(connection.outcomes, tasks, task)
+
+    def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:
+        """Removes a message from its queue, without waiting for the cluster."""
+        self._open.require_own_process()
+        self.deliveries.finish(delivery_tag, _ACKNOWLEDGE, multiple=multiple)
+
+    def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
+        """Returns a message to its place in the queue, or removes it."""
+        self._open.require_own_process()
+        self.deliveries.finish(delivery_tag, _REQUEUE if requeue else methodcaller("reject"))
+
+    def basic_recover(self, requeue: bool = False) -> None:
+        """Requeues all unacknowledged messages."""
+        self._open.require_own_process()
+        self.deliveries.finish_all(_REQUEUE)
+
+    # --- The end --------------------------------------------------------------------------------------
+
+    def end(self) -> None:
+        """Closes the channel without waiting for the cluster."""
+        connection = self.connection
+        if connection is None:
+            return
+        if not connection.is_forked:
+            with connection.inbox.changed:
+                for tag in list(self.deliveries.consumers):
+                    self.basic_cancel(tag)
+                self.deliveries.finish_all(methodcaller("abandon"))
+        self.connection = None
+        connection.channels.remove(self)
+
+    def close(self) -> None:
+        """Requeues the unacknowledged messages, and waits until the cluster knows how each one ended."""
+        connection = self.connection
+        self.end()
+        if connection is not None and not connection.is_forked:
+            connection.outcomes.flush(self._timeout)

@@ -1,0 +1,92 @@
+"""The state that the channels of one kombu connection share."""
+
+from __future__ import annotations
+
+import os
+import time
+from concurrent.futures import Future
+from typing import TYPE_CHECKING, Any, Final
+
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
+from quorate.ops.integrations.celery.broker.inbox import Inbox
+from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
+from quorate.ops.integrations.celery.broker.options import Options
+from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
+from quorate.ops.integrations.celery.broker.topology import Topology
+from quorate.primitives.handle import LeaseState
+from quorate.router.blocking.handles import Client
+
+if TYPE_CHECKING:
+    from quorate.ops.integrations.celery.broker.channel import Channel
+
+
+class Connection:
+    """A connection has no socket and no thread of its own: it uses the process's client."""
+
+    def __init__(self, client: Any, cluster: Client, options: Options) -> None:
+        self.client: Final = client
+        """The ``kombu.Connection``. kombu looks for it under this name."""
+        self.cluster: Final = cluster
+        self.options: Final = options
+        self.inbox: Final = Inbox()
+        self.topology: Final = Topology(cluster, options)
+        self.outcomes: Final = Outcomes(cluster, self.inbox, has_dead_letters=options.attempts is not None)
+        self.local_queues: Final = LocalQueues(cluster, self.inbox, self.topology, options.call_timeout)
+        self.auto_deleted: Final[set[str]] = set()
+        """The shared queues that were declared with ``auto_delete``."""
+        self.channels: Final[list[Channel]] = []
+        self._process: Final = os.getpid()
+        self._session_watch: Future[None] | None = None
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether the connection is a copy of the parent's. Its messages belong to the parent, and its lock
+        may be held for ever."""
+        return os.getpid() != self._process
+
+    def require_own_process(self) -> None:
+        """Raises BrokerUnavailable in a forked process, where the connection can only publish."""
+        if self.is_forked:
+            raise BrokerUnavailable(
+                f"this connection belongs to process {self._process}, from which this one was forked; open"
+                " another one to receive messages here"
+            )
+
+    def watch_session(self) -> None:
+        """Call it before the connection holds anything under the session."""
+        self.require_own_process()
+        if self._session_watch is None:
+            self._session_watch = self.cluster.submit(self.cluster.session.states().each, self._on_state)
+
+    def _on_state(self, state: str) -> None:
+        if state != LeaseState.LOST:
+            return
+        self.topology.renew_uses()
+        if lost := sum(channel.deliveries.count_lost() for channel in list(self.channels)):
+            # Only a connection error makes Celery forget the tasks that it has reserved.
+            text = f"the session was lost, and its {lost} unacknowledged messages return to their queues"
+            self.inbox.fail(BrokerUnavailable(text))
+
+    def drain_events(self, timeout: float | None = None) -> None:
+        """Delivers at least one message. Raises TimeoutError after ``timeout`` seconds."""
+        self.require_own_process()
+        end = None if timeout is None else time.monotonic() + timeout
+        while not self.inbox.drain(None if end is None else max(0.0, end - time.monotonic())):
+            if end is not None and time.monotonic() >= end:
+                raise TimeoutError("timed out")
+
+    def close(self) -> None:
+        """Closes the channels, and waits until the cluster has their acknowledgements."""
+        if self.is_forked:
+            self.inbox.detach(is_forked=True)
+            return
+        with self.inbox.changed:
+            for channel in list(self.channels):
+                channel.end()
+            if self._session_watch is not None:
+                self._session_watch.cancel()
+            self.local_queues.close()
+            self.topology.close()
+            self.inbox.detach()
+            self.inbox.fail(BrokerUnavailable("the connection is closed"))
+        self.outcomes.flush(self.options.call_timeout)

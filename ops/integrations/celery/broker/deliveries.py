@@ -1,0 +1,147 @@
+"""The consumers of a channel, and the messages that they have not acknowledged."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from itertools import count
+from typing import Any, Final
+
+from amqp.exceptions import PreconditionFailed
+from kombu.message import Message
+
+from quorate.ops.integrations.celery.broker.calls import logger
+from quorate.ops.integrations.celery.broker.envelopes import unseal
+from quorate.ops.integrations.celery.broker.inbox import Inbox
+from quorate.ops.integrations.celery.broker.local_queues import LocalDelivery, LocalQueue
+from quorate.ops.integrations.celery.broker.shared_queues import Prefetcher, SharedDelivery
+
+Delivery = LocalDelivery | SharedDelivery
+
+
+class Consumer:
+    """Passes the messages of one queue to a callback, within the channel's prefetch count."""
+
+    def __init__(
+        self, deliveries: Deliveries, tag: str, supply: LocalQueue | Prefetcher,
+        callback: Callable[[Any], object], *, no_ack: bool,
+    ) -> None:  # fmt: skip
+        self._deliveries: Final = deliveries
+        self._callback: Final = callback
+        self.tag: Final = tag
+        self.supply: Final = supply
+        self.no_ack: Final = no_ack
+        self.is_urgent = supply.is_urgent
+        self.unacknowledged = 0
+
+    def _room(self) -> int | None:
+        limit = self._deliveries.prefetch_count
+        return None if self.no_ack or not limit else max(0, limit - self.unacknowledged)
+
+    def refill(self) -> None:
+        """Tells the supply how many messages this consumer may get."""
+        if self._deliveries.consumers.get(self.tag) is self:
+            self.supply.allow(self._room())
+
+    def backlog(self) -> int:
+        """Returns how many messages it can deliver now."""
+        room, ready = self._room(), len(self.supply)
+        return ready if room is None else min(room, ready)
+
+    def pop(self) -> Callable[[], bool]:
+        """Takes the next message. Returns a function that runs the callback, or returns False."""
+        message = None
+        if len(self.supply):  # The last message may have expired since ``backlog``.
+            message = self._deliveries.open(self.supply.pop(), self, no_ack=self.no_ack)
+        self.refill()
+        return partial(self._deliver, message)
+
+    def _deliver(self, message: Any) -> bool:
+        if message is not None:
+            self._callback(message)
+        return message is not None
+
+
+class Deliveries:
+    """What a channel receives. Any thread may call the methods."""
+
+    def __init__(self, channel: Any, inbox: Inbox) -> None:
+        self._channel: Final = channel
+        self._inbox: Final = inbox
+        self._tags: Final = count(1)
+        self._unacknowledged: Final[dict[int, tuple[Delivery, Consumer | None]]] = {}
+        self.consumers: Final[dict[str, Consumer]] = {}
+        self.prefetch_count = 0
+        """How many unacknowledged messages each consumer may have; 0: any number."""
+
+    def set_prefetch_count(self, limit: int) -> None:
+        """Changes the limit, also for consumers that run."""
+        with self._inbox.changed:
+            self.prefetch_count = limit
+            for consumer in self.consumers.values():
+                consumer.refill()
+
+    def add(self, consumer: Consumer) -> None:
+        """Starts a consumer, in the place of one with the same tag."""
+        with self._inbox.changed:
+            self.cancel(consumer.tag)
+            self.consumers[consumer.tag] = consumer
+            self._inbox.sources.append(consumer)
+            consumer.refill()
+
+    def cancel(self, tag: str) -> Consumer | None:
+        """Stops a consumer and returns it. Its unacknowledged messages stay with the channel."""
+        with self._inbox.changed:
+            consumer = self.consumers.pop(tag, None)
+            if consumer is not None:
+                self._inbox.sources.remove(consumer)
+                consumer.supply.close()
+            return consumer
+
+    def open(self, delivery: Delivery, consumer: Consumer | None, *, no_ack: bool) -> Any:
+        """Returns the ``kombu.Message``, or None if the program must not get it."""
+        with self._inbox.changed:
+            if delivery.is_lost:
+                delivery.abandon()
+                return None
+            try:
+                parts = unseal(delivery.value)
+            except ValueError as error:
+                logger.error("a message is set aside: %s", error)
+                delivery.set_aside()
+                return None
+            tag = next(self._tags)
+            parts["delivery_info"]["redelivered"] = delivery.is_redelivered
+            if no_ack:
+                delivery.acknowledge()
+            else:
+                self._unacknowledged[tag] = delivery, consumer
+                if consumer is not None:
+                    consumer.unacknowledged += 1
+            return Message(channel=self._channel, delivery_tag=tag, **parts)
+
+    def finish(self, tag: int, outcome: Callable[[Delivery], None], *, multiple: bool = False) -> None:
+        """Ends a message, or all up to this one. Does nothing for those that have ended, as after
+        ``no_ack``."""
+        if type(tag) is not int:
+            raise PreconditionFailed(f"{tag!r} is not a delivery tag; pass message.delivery_tag")
+        with self._inbox.changed:
+            tags = [each for each in self._unacknowledged if each <= tag or not tag] if multiple else [tag]
+            for each in tags:
+                if each in self._unacknowledged:
+                    delivery, consumer = self._unacknowledged.pop(each)
+                    outcome(delivery)
+                    if consumer is not None:
+                        consumer.unacknowledged -= 1
+                        consumer.refill()
+
+    def finish_all(self, outcome: Callable[[Delivery], None]) -> None:
+        """Ends all messages, the last one first: a local queue puts each at its front."""
+        with self._inbox.changed:
+            for tag in reversed(list(self._unacknowledged)):
+                self.finish(tag, outcome)
+
+    def count_lost(self) -> int:
+        """Returns how many unacknowledged messages other consumers may have by now."""
+        with self._inbox.changed:
+            return sum(delivery.is_lost for delivery, _ in self._unacknowledged.values())

@@ -1,0 +1,99 @@
+"""Hands messages from the client's thread to the thread that runs a connection's callbacks."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Callable
+from typing import Any, Final, Protocol
+
+
+class Source(Protocol):
+    """A consumer, as the inbox sees it."""
+
+    is_urgent: bool
+    """Whether its messages go first. Remote control must not wait behind tasks."""
+
+    def backlog(self) -> int:
+        """Returns how many messages it can deliver now."""
+
+    def pop(self) -> Callable[[], bool]:
+        """Takes the next message. Returns a function that runs the callback, or returns False."""
+
+
+class Inbox:
+    """The consumers of a connection. They take turns, one message each."""
+
+    def __init__(self) -> None:
+        self.changed: Final = threading.Condition(threading.RLock())
+        """Its lock guards all consumers, local queues and unacknowledged messages of the connection. The
+        client's thread takes it, so its holder must never wait for the cluster."""
+        self.sources: Final[list[Source]] = []
+        self._failure: BaseException | None = None
+        self._hub: Any = None
+        self._sockets: tuple[socket.socket, socket.socket] | None = None
+        """For an event loop: the first is readable while there may be something to deliver."""
+        self._is_readable = False
+
+    def wake(self) -> None:
+        """Tells the waiting thread or the event loop that a source may have a message."""
+        with self.changed:
+            self.changed.notify_all()
+            if self._sockets is not None and not self._is_readable:
+                self._is_readable = True
+                self._sockets[1].send(b"!")
+
+    def fail(self, error: BaseException) -> None:
+        """Makes all further attempts to receive raise ``error``."""
+        with self.changed:
+            self._failure = self._failure or error
+            self.wake()
+
+    def _backlog(self) -> int:
+        if self._failure is not None:
+            raise self._failure
+        return sum(source.backlog() for source in self.sources)
+
+    def _deliver_one(self) -> bool:
+        with self.changed:
+            if not self._backlog():
+                return False
+            source = max((each for each in self.sources if each.backlog()), key=lambda each: each.is_urgent)
+            self.sources.remove(source)
+            self.sources.append(source)
+            deliver = source.pop()
+        return deliver()
+
+    def drain(self, timeout: float | None) -> bool:
+        """Waits for messages, and delivers those that have arrived. Returns whether a callback ran."""
+        with self.changed:
+            count = self.changed.wait_for(self._backlog, timeout)
+        return sum(self._deliver_one() for _ in range(count)) > 0
+
+    def attach(self, hub: Any) -> None:
+        """Has kombu's event loop deliver the messages."""
+        with self.changed:
+            if self._sockets is None:
+                self._sockets = socket.socketpair()
+            self._hub = hub
+            hub.add_reader(self._sockets[0].fileno(), self._on_readable)
+            self.wake()
+
+    def _on_readable(self) -> None:
+        # One message for each turn of the loop: Celery acknowledges between the turns, and its solo pool
+        # runs the whole task in the callback.
+        self._deliver_one()
+        with self.changed:
+            if self._sockets is not None and self._is_readable and not self._backlog():
+                self._is_readable = False
+                self._sockets[0].recv(1)
+
+    def detach(self, *, is_forked: bool = False) -> None:
+        """Ends :meth:`attach`. A forked process only closes its copies of the sockets: it shares the event
+        loop's poller with its parent."""
+        sockets, self._sockets, self._is_readable = self._sockets, None, False
+        if sockets is not None:
+            if not is_forked and sockets[0].fileno() in self._hub.readers:
+                self._hub.remove_reader(sockets[0].fileno())
+            for each in sockets:
+                each.close()

@@ -1,0 +1,202 @@
+"""Queues that live in the memory of one connection: those for remote control, its replies and events.
+
+Each exchange has a log, which the connections with local queues watch. So a broadcast is one write for any
+number of workers, and a killed program leaves no queue behind.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import deque
+from concurrent.futures import Future
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final
+
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
+from quorate.ops.integrations.celery.broker.envelopes import Envelope, shorter
+from quorate.ops.integrations.celery.broker.inbox import Inbox
+from quorate.ops.integrations.celery.broker.topology import Topology, matches
+from quorate.primitives.watch import Event
+from quorate.router.blocking.handles import Client, Log
+from quorate.router.blocking.remote import Watch
+
+LENGTH_MAX: Final = 10_000
+"""A local queue without ``x-max-length`` drops its oldest messages beyond this number."""
+LOG_BYTES: Final = 16 << 20
+LOG_SECONDS: Final = 60.0
+"""What a log keeps. It can be little, because watches read the log's history, not its entries."""
+
+
+def limit_log(log: Log, timeout: float) -> None:
+    """Creates a log and bounds its size."""
+    if log.info(timeout=timeout).max_age is None:
+        log.retain(size=LOG_BYTES, age=LOG_SECONDS, timeout=timeout)
+
+
+def log_entry(envelope: Envelope) -> dict[str, Any]:
+    """Returns what a publisher appends to an exchange's log."""
+    return {**envelope.value, "ttl": envelope.ttl}
+
+
+@dataclass(frozen=True, slots=True)
+class LocalDelivery:
+    """A message of a local queue. It is in no other place, so only a requeue has anything to do."""
+
+    queue: LocalQueue
+    value: Any
+    expires: float
+    """By the monotonic clock."""
+    is_redelivered: bool = False
+    is_lost: bool = False
+
+    def acknowledge(self) -> None:
+        """Forgets it."""
+
+    reject = set_aside = acknowledge
+
+    def requeue(self) -> None:
+        """Returns it to the front of its queue."""
+        self.queue.put_back(replace(self, is_redelivered=True))
+
+    abandon = requeue
+
+
+class LocalQueue:
+    """Messages in the order of their arrival. Callers hold the inbox's lock."""
+
+    is_urgent = True
+
+    def __init__(
+        self, name: str, inbox: Inbox, *, ttl: float | None, length: int | None, auto_delete: bool
+    ) -> None:
+        self.name: Final = name
+        self.auto_delete: Final = auto_delete
+        self.bindings: Final[set[tuple[str, str]]] = set()
+        """Pairs of an exchange and a key."""
+        self._inbox: Final = inbox
+        self._ttl: Final = ttl
+        self._length: Final = LENGTH_MAX if length is None else length
+        self._may_overflow = length is not None
+        """Whether the user knows that messages are dropped."""
+        self._messages: Final[deque[LocalDelivery]] = deque()
+
+    def __len__(self) -> int:
+        while self._messages and self._messages[0].expires < time.monotonic():
+            self._messages.popleft()
+        return len(self._messages)
+
+    def put(self, entry: dict[str, Any]) -> None:
+        """Adds an entry of a log."""
+        ttl = shorter(self._ttl, entry.get("ttl"))
+        self._messages.append(LocalDelivery(self, entry, math.inf if ttl is None else time.monotonic() + ttl))
+        if len(self) > self._length:
+            self._messages.popleft()
+            if not self._may_overflow:
+                self._may_overflow = True
+                logger.warning("the queue %r has %d messages and drops its oldest", self.name, self._length)
+        self._inbox.wake()
+
+    def put_back(self, delivery: LocalDelivery) -> None:
+        """Makes a message the next one."""
+        self._messages.appendleft(delivery)
+        self._inbox.wake()
+
+    def pop(self) -> LocalDelivery:
+        """Returns the next message."""
+        return self._messages.popleft()
+
+    def clear(self) -> int:
+        """Removes all messages and returns their number."""
+        count = len(self)
+        self._messages.clear()
+        return count
+
+    def allow(self, room: int | None) -> None:
+        """The messages are here already, so a consumer's room only matters to the inbox."""
+        self._inbox.wake()
+
+    def close(self) -> None:
+        """A consumer ends. The messages stay for the next one."""
+
+
+class LocalQueues:
+    """The local queues of a connection, and the watches that feed them."""
+
+    def __init__(self, client: Client, inbox: Inbox, topology: Topology, timeout: float) -> None:
+        self._client: Final = client
+        self._inbox: Final = inbox
+        self._topology: Final = topology
+        self._timeout: Final = timeout
+        self.by_name: Final[dict[str, LocalQueue]] = {}
+        self._watches: Final[dict[str, tuple[Watch, Future[None]]]] = {}
+
+    def add(self, queue: LocalQueue) -> None:
+        """Adds a queue. It also gets the messages that are sent to its name without an exchange."""
+        self._follow("", "direct")
+        self._topology.use(queue.name, is_local=True)
+        with self._inbox.changed:
+            queue.bindings.add(("", queue.name))
+            self.by_name[queue.name] = queue
+
+    def bind(self, queue: LocalQueue, exchange: str, key: str) -> None:
+        """The queue gets all matching messages that are published after this call."""
+        if (exchange, key) not in queue.bindings:
+            self._follow(exchange, self._topology.type_of(exchange))
+            self._topology.open_log(exchange)
+            with self._inbox.changed:
+                queue.bindings.add((exchange, key))
+
+    def _follow(self, exchange: str, kind: str) -> None:
+        if exchange not in self._watches:
+            log = self._topology.log(exchange)
+            limit_log(log, self._timeout)
+            watch = log.watch(timeout=self._timeout)
+            feeding = self._client.submit(watch.each, partial(self._distribute, exchange, kind))
+            self._watches[exchange] = watch, feeding
+            feeding.add_done_callback(partial(self._ended, exchange))
+
+    def _distribute(self, exchange: str, kind: str, event: Event) -> None:
+        entry: Any = event.value
+        if event.kind != "put":
+            return
+        if not isinstance(entry, dict) or not isinstance(entry.get("key"), str):
+            logger.error("entry %s of the exchange %r is not a kombu message", event.key, exchange)
+            return
+        with self._inbox.changed:
+            for queue in self.by_name.values():
+                if any(of == exchange and matches(kind, key, entry["key"]) for of, key in queue.bindings):
+                    queue.put(entry)
+
+    def _ended(self, exchange: str, feeding: Future[None]) -> None:
+        if not feeding.cancelled():
+            reason = feeding.exception() or "the client is closed"
+            self._inbox.fail(BrokerUnavailable(f"the watch of the exchange {exchange!r} has ended: {reason}"))
+
+    def unbind(self, queue: LocalQueue, exchange: str, key: str) -> None:
+        """Removes a binding."""
+        with self._inbox.changed:
+            queue.bindings.discard((exchange, key))
+            self._close_unused_watches()
+
+    def delete(self, name: str) -> int:
+        """Removes a queue, and returns the number of its messages."""
+        with self._inbox.changed:
+            queue = self.by_name.pop(name)
+            self._topology.stop_using(name)
+            self._close_unused_watches()
+            return queue.clear()
+
+    def _close_unused_watches(self) -> None:
+        bound = {exchange for queue in self.by_name.values() for exchange, _ in queue.bindings}
+        for exchange in self._watches.keys() - bound:
+            watch, feeding = self._watches.pop(exchange)
+            feeding.cancel()
+            watch.close()
+
+    def close(self) -> None:
+        """Removes all queues."""
+        with self._inbox.changed:
+            self.by_name.clear()
+            self._close_unused_watches()

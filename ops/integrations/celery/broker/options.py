@@ -1,0 +1,87 @@
+"""Reads and checks the settings of a kombu connection."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass, fields
+from difflib import get_close_matches
+from typing import Any, Final
+
+from quorate.ops.integrations.clients import CLIENT_OPTIONS
+
+_OF_KOMBU: Final = (
+    "callback", "connect_retries_timeout", "errback", "interval_max", "interval_start", "interval_step",
+    "max_retries",
+)  # fmt: skip
+"""kombu itself reads these from the transport's options."""
+_WITHOUT_EFFECT: Final = ("confirm_publish", "polling_interval", "visibility_timeout")
+"""Options of other brokers that a project may keep: Quorate always confirms, never polls, and has
+sessions."""
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The broker's own ``broker_transport_options``."""
+
+    prefix: str = "celery/"
+    """The names of the broker's primitives begin with it."""
+    call_timeout: float = 30.0
+    """A call to the cluster fails with a connection error after this many seconds."""
+    eta_lead: float = 60.0
+    """A task with an ETA waits in the cluster until this many seconds before it, and then in a worker."""
+    attempts: int | None = None
+    """A message becomes a dead letter when consumers have requeued it this often, or rejected it. None: no
+    limit and no dead letters. It applies to queues that do not exist yet."""
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.prefix, str) or not self.prefix.isprintable():
+            raise _invalid("prefix", self.prefix, "printable text, such as 'celery/'")
+        if not _is_seconds(self.call_timeout) or not self.call_timeout:
+            raise _invalid("call_timeout", self.call_timeout, "a number of seconds above 0")
+        if not _is_seconds(self.eta_lead):
+            raise _invalid("eta_lead", self.eta_lead, "a number of seconds from 0")
+        if self.attempts is not None and (type(self.attempts) is not int or self.attempts < 1):
+            raise _invalid("attempts", self.attempts, "a whole number from 1, or None")
+
+
+def _is_seconds(value: object) -> bool:
+    return isinstance(value, int | float) and not isinstance(value, bool) and 0 <= value < math.inf
+
+
+def _invalid(name: str, value: object, wanted: str) -> ValueError:
+    return ValueError(f"the transport option {name!r} is {value!r}; set it to {wanted}")
+
+
+def read_options(given: Mapping[str, Any]) -> Options:
+    """Returns the broker's options. Raises ValueError for an unknown name or an invalid value."""
+    own = [field.name for field in fields(Options)]
+    known = [*own, *CLIENT_OPTIONS]
+    for name in given:
+        if name not in (*known, *_OF_KOMBU, *_WITHOUT_EFFECT):
+            similar = get_close_matches(str(name), [*known, *_OF_KOMBU], n=1)
+            remedy = f"did you mean {similar[0]!r}?" if similar else f"remove it, or use {', '.join(known)}"
+            raise ValueError(f"Quorate has no transport option {name!r}; {remedy}")
+    return Options(**{name: given[name] for name in own if name in given})
+
+
+def read_url(client: Any) -> str:
+    """Returns the cluster's URL for a ``kombu.Connection``. Raises ValueError for settings that would have no
+    effect although the user relies on them for security."""
+    if client.userid or client.password:
+        raise ValueError(
+            "Quorate takes no broker user or password; set the transport option 'token', or QUORATE_TOKEN"
+        )
+    if client.ssl:
+        raise ValueError(
+            "Quorate does not read broker_use_ssl; remove it, and use a URL such as"
+            " quorates://HOST:PORT?ca=ca.crt"
+        )
+    host: str = client.hostname or "localhost"
+    if "://" in host:
+        return host
+    # kombu has split the URL, as it does when it switches to the next of several.
+    scheme = "quorates" if client.transport_cls == "quorates" else "quorate"
+    address = f"[{host}]" if ":" in host else host
+    port = f":{client.port}" if client.port else ""
+    return f"{scheme}://{address}{port}/{client.virtual_host.strip('/')}".removesuffix("/")

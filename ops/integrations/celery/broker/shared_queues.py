@@ -1,0 +1,199 @@
+"""The consuming side of a queue in the cluster: takes messages ahead, and reports how each one ended."""
+
+from __future__ import annotations
+
+from collections import deque
+from concurrent.futures import Future
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from quorate.ops.integrations.celery.broker.calls import TRANSIENT, BrokerUnavailable, logger, persist
+from quorate.ops.integrations.celery.broker.inbox import Inbox
+from quorate.primitives.errors import ClientClosed, Deleted, SessionLost
+from quorate.router.blocking.handles import Client, Task, WorkQueue
+
+BATCH_MAX: Final = 100
+"""The most tasks that one call takes or completes."""
+
+
+class Outcomes:
+    """Tells the cluster how a connection's messages ended. The consumer does not wait for that."""
+
+    def __init__(self, client: Client, inbox: Inbox, *, has_dead_letters: bool) -> None:
+        self._client: Final = client
+        self._changed: Final = inbox.changed
+        self.has_dead_letters: Final = has_dead_letters
+        self._completed: Final[dict[WorkQueue, list[Task]]] = {}
+        """For each queue with a batch under way: the tasks of the next batch."""
+        self._open = 0
+        """The number of tasks whose outcome the cluster has not confirmed."""
+
+    def complete(self, queue: WorkQueue, task: Task) -> None:
+        """Removes a task. Tasks that end while a batch is under way share the next round trip."""
+        with self._changed:
+            self._open += 1
+            is_idle = queue not in self._completed
+            self._completed.setdefault(queue, []).append(task)
+            if is_idle:
+                self._send_batch(queue)
+
+    def _send_batch(self, queue: WorkQueue) -> None:
+        waiting = self._completed[queue]
+        batch = waiting[:BATCH_MAX]
+        del waiting[:BATCH_MAX]
+        persist(self._client, partial(self._batch_sent, queue, len(batch)), queue.complete_many, batch)
+
+    def _batch_sent(self, queue: WorkQueue, count: int, results: list[bool] | None) -> None:
+        if late := count - sum(results or ()):
+            logger.warning("%d messages of %r were acknowledged too late and may come again", late, queue)
+        with self._changed:
+            if self._completed[queue]:
+                self._send_batch(queue)
+            else:
+                del self._completed[queue]
+            self._confirmed(count)
+
+    def fail(self, task: Task, retry_in: float | None) -> None:
+        """Ends an attempt; see ``Task.fail``."""
+        self._send(task.fail, retry_in)
+
+    def release(self, task: Task) -> None:
+        """Returns a task to its place, as if it had not been taken."""
+        self._send(task.release)
+
+    def _send(self, method: Any, *arguments: Any) -> None:
+        with self._changed:
+            self._open += 1
+            persist(self._client, lambda _: self._confirmed(1), method, *arguments)
+
+    def _confirmed(self, count: int) -> None:
+        with self._changed:
+            self._open -= count
+            if not self._open:
+                self._changed.notify_all()
+
+    def flush(self, timeout: float) -> None:
+        """Waits until the cluster has all outcomes. Raises BrokerUnavailable after ``timeout`` seconds."""
+        with self._changed:
+            if not self._changed.wait_for(lambda: not self._open, timeout):
+                raise BrokerUnavailable(
+                    f"the cluster did not confirm the end of {self._open} messages within {timeout:g} s;"
+                    " they may be delivered again"
+                )
+
+
+@dataclass(frozen=True, slots=True)
+class SharedDelivery:
+    """A message that this process holds under its session."""
+
+    outcomes: Outcomes
+    queue: WorkQueue
+    task: Task
+
+    @property
+    def value(self) -> Any:
+        """The envelope's value."""
+        return self.task.value
+
+    @property
+    def is_redelivered(self) -> bool:
+        """Whether a consumer had it before."""
+        return self.task.attempt > 1
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether another consumer may have it by now."""
+        return self.task.lost
+
+    def acknowledge(self) -> None:
+        """Removes it."""
+        self.outcomes.complete(self.queue, self.task)
+
+    def reject(self) -> None:
+        """Removes it, or makes it a dead letter if the ``attempts`` option is set."""
+        if self.outcomes.has_dead_letters:
+            self.set_aside()
+        else:
+            self.acknowledge()
+
+    def set_aside(self) -> None:
+        """Makes it a dead letter."""
+        self.outcomes.fail(self.task, None)
+
+    def requeue(self) -> None:
+        """Returns it to its place, marked as redelivered."""
+        self.outcomes.fail(self.task, 0.0)
+
+    def abandon(self) -> None:
+        """Returns it because its channel closes. Only a counted attempt marks it as redelivered, but restarts
+        of workers must not make dead letters."""
+        if self.outcomes.has_dead_letters:
+            self.outcomes.release(self.task)
+        else:
+            self.requeue()
+
+
+class Prefetcher:
+    """Takes messages for one consumer. One call waits at a time, so they arrive in the queue's order.
+
+    Callers hold the inbox's lock."""
+
+    is_urgent = False
+
+    def __init__(self, client: Client, inbox: Inbox, outcomes: Outcomes, queue: WorkQueue) -> None:
+        self._client: Final = client
+        self._inbox: Final = inbox
+        self._outcomes: Final = outcomes
+        self._queue: Final = queue
+        self._taken: Final[deque[Task]] = deque()
+        self._call: Future[list[Task]] | None = None
+        self._room = 0
+        """How many more messages the consumer may get, with those in ``_taken``."""
+
+    def __len__(self) -> int:
+        return len(self._taken)
+
+    def pop(self) -> SharedDelivery:
+        """Returns the next message."""
+        self._room -= 1
+        return SharedDelivery(self._outcomes, self._queue, self._taken.popleft())
+
+    def allow(self, room: int | None) -> None:
+        """Sets how many more messages the consumer may get; None: any number. Returns the surplus."""
+        self._room = BATCH_MAX if room is None else room
+        self._adjust()
+
+    def _adjust(self) -> None:
+        while len(self._taken) > max(self._room, 0):
+            self._outcomes.release(self._taken.pop())
+        wanted = min(self._room - len(self._taken), BATCH_MAX)
+        if wanted > 0 and self._call is None:
+            try:
+                self._call = self._client.submit(self._queue.take_many, wanted)
+            except ClientClosed as error:
+                self._inbox.fail(BrokerUnavailable(str(error)))
+            else:
+                self._call.add_done_callback(self._arrived)
+
+    def _arrived(self, call: Future[list[Task]]) -> None:
+        if call.cancelled():
+            return
+        with self._inbox.changed:
+            self._call = None
+            error = call.exception()
+            if error is None:
+                self._taken.extend(call.result())
+                self._inbox.wake()
+            elif not isinstance(error, SessionLost):  # After that, the next call gets a new lease.
+                if self._room > 0:
+                    is_transient = isinstance(error, (*TRANSIENT, Deleted))
+                    self._inbox.fail(BrokerUnavailable(str(error)) if is_transient else error)
+                return
+            self._adjust()
+
+    def close(self) -> None:
+        """Returns what the consumer has not got. So does a call that is too far along to be cancelled."""
+        self.allow(0)
+        if self._call is not None:
+            self._call.cancel()

@@ -1,0 +1,290 @@
+"""The exchanges, queues and bindings that all programs share, in one sorted map.
+
+| key | value |
+|---|---|
+| ``exchange/EXCHANGE/type`` | ``direct``, ``topic`` or ``fanout`` |
+| ``exchange/EXCHANGE/log`` | True once a local queue was bound: the exchange's log then gets each message |
+| ``exchange/EXCHANGE/binding/KEY/QUEUE`` | the time to live of the shared queue's messages |
+| ``queue/QUEUE`` | for each shared queue: the same, and whether the queue is temporary |
+| ``temporary/QUEUE`` | how long the queue may be unused, and since when it is |
+| ``user/QUEUE/ID`` | whether the queue is local. It lives as long as the session of the queue's user |
+
+A publisher reads an exchange's bindings for each message, so it never misses a binding that exists.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+from urllib.parse import quote, unquote
+from uuid import uuid4
+
+from amqp.exceptions import NotFound, PreconditionFailed
+
+from quorate.ops.integrations.celery.broker.calls import logger, persist
+from quorate.ops.integrations.celery.broker.options import Options
+from quorate.router.blocking.handles import Client, Log, WorkQueue
+
+EXCHANGE_TYPES: Final = ("direct", "topic", "fanout")
+UNDECLARED_SECONDS: Final = 86_400.0
+"""How long messages wait in a queue that no program has declared."""
+
+
+@dataclass(slots=True)
+class Route:
+    """Where a message goes."""
+
+    queues: dict[str, float | None] = field(default_factory=dict)
+    """Shared queues, each with the time to live of its messages."""
+    to_log: bool = False
+    """Whether local queues may want it."""
+
+
+def matches(kind: str, pattern: str, key: str) -> bool:
+    """Whether a binding with ``pattern`` gets messages with ``key`` from an exchange of this type. In a
+    topic, ``*`` stands for one word and ``#`` for any number of words."""
+    if kind != "topic":
+        return kind == "fanout" or pattern == key
+    words = key.split(".") if key else []
+    ends = {0}  # The numbers of words that the pattern so far can stand for.
+    for part in pattern.split(".") if pattern else []:
+        if part == "#" and ends:
+            ends = set(range(min(ends), len(words) + 1))
+        else:
+            ends = {end + 1 for end in ends if end < len(words) and part in ("*", words[end])}
+    return len(words) in ends
+
+
+def _path(*parts: str) -> str:
+    return "/".join(quote(part, safe="@#*") for part in parts)
+
+
+class Topology:
+    """One connection's access to the map, and to the primitives that hold the messages."""
+
+    def __init__(self, client: Client, options: Options) -> None:
+        self._client: Final = client
+        self._options: Final = options
+        self._timeout: Final = options.call_timeout
+        self._map: Final = client.sorted_map(f"{options.prefix}topology", pinned=True)
+        self._types: Final[dict[str, str]] = {}
+        self._declared: Final[dict[str, dict[str, Any]]] = {}
+        """The shared queues that this connection has declared. A publish to one of them needs no read."""
+        self._handles: Final[dict[str, WorkQueue]] = {}
+        """Of the same queues."""
+        self._uses: Final[dict[str, tuple[str, bool]]] = {}
+        """By queue: the key and the value of this connection's entry as a user."""
+
+    def work_queue(self, queue: str) -> WorkQueue:
+        """Returns the work queue that holds a shared queue's messages."""
+        return self._handles.get(queue) or self._client.work_queue(
+            f"{self._options.prefix}queue/{queue}", attempts=self._options.attempts
+        )
+
+    def log(self, exchange: str) -> Log:
+        """Returns the log that carries an exchange's messages to local queues."""
+        return self._client.log(f"{self._options.prefix}exchange/{exchange}")
+
+    def _below(self, *parts: str) -> Iterator[tuple[list[str], Any]]:
+        """Yields the entries below a path, each with the remaining parts of its key."""
+        prefix = _path(*parts, "")
+        for key, value in self._map.prefix(prefix, timeout=self._timeout):
+            yield [unquote(part) for part in str(key).removeprefix(prefix).split("/")], value
+
+    def _set(self, key: str, value: Any) -> None:
+        """Writes only if the entry differs: most declarations repeat earlier ones."""
+        entry = self._map.entry(key, timeout=self._timeout)
+        if entry is None or entry.value != value:
+            self._map.put(key, value, timeout=self._timeout)
+
+    def _remove(self, *parts: str) -> None:
+        self._map.remove(_path(*parts), timeout=self._timeout)
+
+    # --- Exchanges and bindings -----------------------------------------------------------------------
+
+    def declare_exchange(self, exchange: str, kind: str) -> None:
+        """Creates an exchange. Raises PreconditionFailed if it exists with another type."""
+        if kind not in EXCHANGE_TYPES:
+            raise ValueError(f"the exchange {exchange!r} has the type {kind!r}; use direct, topic or fanout")
+        key = _path("exchange", exchange, "type")
+        if exchange not in self._types and self._map.get(key, timeout=self._timeout) is None:
+            self._map.put_if_absent(key, kind, timeout=self._timeout)
+        if (found := self.type_of(exchange)) != kind:
+            del self._types[exchange]  # The user may delete the exchange and try again.
+            raise PreconditionFailed(
+                f"the exchange {exchange!r} has the type {found!r}, not {kind!r}; delete it, or use another"
+                " name"
+            )
+
+    def type_of(self, exchange: str) -> str:
+        """Returns an exchange's type. Raises NotFound."""
+        if exchange not in self._types:
+            kind = self._map.get(_path("exchange", exchange, "type"), timeout=self._timeout)
+            if kind is None:
+                raise _no_exchange(exchange)
+            self._types[exchange] = str(kind)
+        return self._types[exchange]
+
+    def delete_exchange(self, exchange: str) -> None:
+        """Removes an exchange and its bindings."""
+        self._types.pop(exchange, None)
+        for parts, _ in list(self._below("exchange", exchange)):
+            self._remove("exchange", exchange, *parts)
+
+    def bind(self, exchange: str, key: str, queue: str) -> None:
+        """Binds a shared queue. Raises NotFound."""
+        self.type_of(exchange)
+        self._set(_path("exchange", exchange, "binding", key, queue), self.require_queue(queue))
+
+    def unbind(self, exchange: str, key: str, queue: str) -> None:
+        """Removes a binding of a shared queue."""
+        self._remove("exchange", exchange, "binding", key, queue)
+
+    def bindings(self) -> list[tuple[str, str, str]]:
+        """Returns the exchange, the key and the queue of each binding of a shared queue."""
+        return [(parts[0], parts[2], parts[3]) for parts, _ in self._below("exchange") if len(parts) == 4]
+
+    def open_log(self, exchange: str) -> None:
+        """Makes publishers append the exchange's messages to its log."""
+        self._set(_path("exchange", exchange, "log"), True)
+
+    def route(self, exchange: str, key: str) -> Route:
+        """Returns where a message goes. Raises NotFound for an exchange that was not declared."""
+        if not exchange:
+            return self._route_by_name(key)
+        rows = {tuple(parts): value for parts, value in self._below("exchange", exchange)}
+        kind, to_log = rows.pop(("type",), None), rows.pop(("log",), False)
+        if kind is None:
+            raise _no_exchange(exchange)
+        queues = {queue: ttl for (_, pattern, queue), ttl in rows.items() if matches(kind, pattern, key)}
+        return Route(queues, to_log)
+
+    def _route_by_name(self, queue: str) -> Route:
+        if queue in self._declared:
+            return Route({queue: self._declared[queue]["ttl"]})
+        if (settings := self._settings(queue)) is not None:
+            return Route({queue: settings["ttl"]})
+        if any(is_local for _, is_local in self._below("user", queue)):
+            return Route(to_log=True)
+        if not queue:
+            return Route()
+        # RabbitMQ drops such a message. Here it waits for a consumer that starts later, but not for ever:
+        # it may be a reply to a program that has ended.
+        self._start_life(queue, UNDECLARED_SECONDS)
+        return Route({queue: None})
+
+    # --- Shared queues --------------------------------------------------------------------------------
+
+    def _settings(self, queue: str) -> Any:
+        return self._map.get(_path("queue", queue), timeout=self._timeout)
+
+    def declare_queue(self, queue: str, ttl: float | None, *, is_temporary: bool) -> None:
+        """Creates a shared queue, or changes its settings. ``ttl`` is that of its messages."""
+        settings = {"ttl": ttl, "temporary": is_temporary}
+        if self._declared.get(queue) != settings:
+            handle = self.work_queue(queue)  # Refuses an invalid name before anything is written.
+            self._set(_path("queue", queue), settings)
+            self._handles[queue], self._declared[queue] = handle, settings
+
+    def adopt_queue(self, queue: str) -> None:
+        """Creates a shared queue for a consumer that does not declare it, so that no sweep removes it."""
+        if queue not in self._declared and self._settings(queue) is None:
+            self.declare_queue(queue, None, is_temporary=False)
+
+    def require_queue(self, queue: str) -> float | None:
+        """Returns the time to live of a shared queue's messages. Raises NotFound."""
+        settings = self._settings(queue)
+        if settings is None:
+            if queue not in self._declared:
+                raise NotFound(f"there is no queue {queue!r}; declare it first")
+            settings = self._declared[queue]  # Another program has deleted it since.
+            self._set(_path("queue", queue), settings)
+        ttl: float | None = settings["ttl"]
+        return ttl
+
+    def delete_queue(self, queue: str) -> None:
+        """Removes a shared queue with its messages and bindings."""
+        for exchange, key, bound in self.bindings():
+            if bound == queue:
+                self.unbind(exchange, key, queue)
+        self._remove("queue", queue)
+        self.work_queue(queue).delete(timeout=self._timeout)
+        self._remove("temporary", queue)  # Last, so that a later sweep finishes an interrupted removal.
+        self._declared.pop(queue, None)
+        self._handles.pop(queue, None)
+        self.stop_using(queue)
+
+    # --- Queues that end with their users -------------------------------------------------------------
+
+    def use(self, queue: str, *, is_local: bool) -> None:
+        """Registers this connection as a user of a queue, for as long as the session lives."""
+        if queue not in self._uses:
+            key = _path("user", queue, uuid4().hex)
+            self._map.put(key, is_local, session=True, timeout=self._timeout)
+            self._uses[queue] = key, is_local
+
+    def stop_using(self, queue: str) -> None:
+        """Ends :meth:`use`, without waiting for the cluster."""
+        if use := self._uses.pop(queue, None):
+            self._withdraw(use[0])
+
+    def _withdraw(self, key: str) -> None:
+        persist(self._client, lambda _: None, self._map.remove, key)
+
+    def renew_uses(self) -> None:
+        """Registers the uses again after a lost session, without waiting for the cluster."""
+
+        def renewed(queue: str, use: tuple[str, bool], _: object) -> None:
+            if self._uses.get(queue) != use:  # It ended meanwhile.
+                self._withdraw(use[0])
+
+        for queue, use in list(self._uses.items()):
+            persist(self._client, partial(renewed, queue, use), self._map.put, *use, session=True)
+
+    def make_temporary(self, queue: str, grace: float) -> None:
+        """Uses a shared queue, and has it removed once it has had no user for ``grace`` seconds. Also
+        removes other temporary queues whose time is over: no program runs for that purpose."""
+        if queue not in self._uses:
+            self.use(queue, is_local=False)
+            self._start_life(queue, grace)
+            self._sweep()
+
+    def _start_life(self, queue: str, grace: float) -> None:
+        life: Any = {"grace": grace, "unused": None}
+        self._map.put(_path("temporary", queue), life, timeout=self._timeout)
+
+    def _sweep(self) -> None:
+        lives = {parts[0]: life for parts, life in self._below("temporary")}
+        used = {parts[0] for parts, _ in self._below("user")}
+        now = time.time()
+        for queue, life in lives.items():
+            key, since = _path("temporary", queue), life["unused"]
+            if queue in used:
+                if since is not None:
+                    self._replace(key, life, {**life, "unused": None})
+            elif since is None:
+                self._replace(key, life, {**life, "unused": now})
+            elif now - since > life["grace"]:
+                settings = self._settings(queue)
+                if settings is not None and not settings["temporary"]:  # A later declaration made it stay.
+                    self._remove("temporary", queue)
+                elif self._replace(key, life, life):
+                    logger.info("removing the queue %r, which was unused for %.0f s", queue, now - since)
+                    self.delete_queue(queue)
+
+    def _replace(self, key: str, old: Any, new: Any) -> bool:
+        """Returns False if a new user of the queue has written the entry since it was read."""
+        return self._map.compare_and_set(key, old, new, timeout=self._timeout)
+
+    def close(self) -> None:
+        """Ends all uses."""
+        for queue in list(self._uses):
+            self.stop_using(queue)
+
+
+def _no_exchange(exchange: str) -> Exception:
+    error: Exception = NotFound(f"there is no exchange {exchange!r}; declare it first")
+    return error

@@ -1,0 +1,122 @@
+"""The kombu transport for ``quorate://`` and ``quorates://``, which is Celery's broker.
+
+A queue is a work queue in the cluster. A publish returns when the message is durable. A consumer holds its
+messages under its process's session, so they return to the queue when the process dies, and never while it
+lives. Exclusive queues, which Celery uses for remote control and events, live in the consumer's memory.
+
+Nothing is polled, and no thread is started: the client's thread puts messages into the connection's inbox,
+which wakes ``drain_events`` or the worker's event loop.
+
+The modules in ``broker/``, from kombu's side to the cluster's:
+
+| module | job |
+|---|---|
+| ``channel`` | the AMQP methods |
+| ``connection`` | what the channels share; lost sessions, forks |
+| ``deliveries``, ``inbox`` | consumers, prefetch counts and delivery tags; waiting and waking |
+| ``shared_queues``, ``local_queues`` | the two kinds of queue |
+| ``topology`` | exchanges, bindings, and the removal of unused queues |
+| ``envelopes``, ``options``, ``calls`` | the stored form of a message; settings; errors and retries |
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any, Final
+
+from kombu.transport import base
+
+import quorate
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, connection_errors
+from quorate.ops.integrations.celery.broker.channel import Channel
+from quorate.ops.integrations.celery.broker.connection import Connection
+from quorate.ops.integrations.celery.broker.options import read_options, read_url
+from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES
+from quorate.ops.integrations.clients import shared_client
+
+DRIVER: Final = "quorate"
+
+
+def _enable_worker_steps() -> None:
+    """Celery runs mingle and gossip only on brokers that it lists. Without mingle, a new worker would not
+    learn which tasks are revoked. Each step makes a transport before it looks at its list."""
+    for module, step in (("mingle", "Mingle"), ("gossip", "Gossip")):
+        found = getattr(sys.modules.get(f"celery.worker.consumer.{module}"), step, None)
+        if found is not None:
+            found.compatible_transports.add(DRIVER)
+
+
+class Management(base.Management):
+    """Answers ``celery list bindings``."""
+
+    def get_bindings(self) -> Any:
+        """Returns the bindings of the queues in the cluster."""
+        return self.transport.client.default_channel.get_bindings()
+
+
+class Transport(base.Transport):
+    """Connects kombu to a Quorate cluster. Raises ValueError for an invalid URL or option.
+
+    Its options are the fields of ``broker.options.Options``, and the arguments of
+    ``quorate.blocking.connect``.
+    """
+
+    Channel = Channel
+    Management = Management
+    can_parse_url = True  # kombu's parser refuses a URL with several hosts.
+    driver_type = driver_name = DRIVER
+    connection_errors = recoverable_connection_errors = (*base.Transport.connection_errors, BrokerUnavailable)
+    recoverable_channel_errors = ()
+    implements = base.Transport.implements.extend(
+        asynchronous=True, exchange_type=frozenset(EXCHANGE_TYPES), heartbeats=False
+    )
+
+    def __init__(self, client: Any, **options: Any) -> None:
+        super().__init__(client, **options)
+        self._url: Final = read_url(client)
+        self._options: Final = read_options(client.transport_options)
+        self._cluster: Final = shared_client(self._url, client.transport_options)
+        _enable_worker_steps()
+
+    def driver_version(self) -> str:
+        """Returns Quorate's version."""
+        return quorate.__version__
+
+    def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
+        """Returns the URL for banners and logs. It cannot contain a secret."""
+        return self._url
+
+    def establish_connection(self) -> Connection:
+        """Returns a connection once a node has answered."""
+        with connection_errors():
+            self._cluster.reach(timeout=self.client.connect_timeout or self._options.call_timeout)
+        return Connection(self.client, self._cluster, self._options)
+
+    def verify_connection(self, connection: Connection) -> bool:
+        """Returns False in a forked process, so that kombu opens another connection."""
+        return not connection.is_forked
+
+    def close_connection(self, connection: Connection) -> None:
+        """Requeues the unacknowledged messages. The process's client stays open."""
+        connection.close()
+
+    def create_channel(self, connection: Connection) -> Any:
+        """Opens a channel, without a call to the cluster."""
+        return Channel(connection)
+
+    def close_channel(self, channel: Any) -> None:
+        """Closes a channel."""
+        channel.close()
+
+    def drain_events(self, connection: Connection, timeout: float | None = None, **_: Any) -> None:
+        """Waits for messages and runs their callbacks. Raises TimeoutError after ``timeout`` seconds."""
+        connection.drain_events(timeout)
+
+    def register_with_event_loop(self, connection: Connection, loop: Any) -> None:
+        """Has the worker's event loop run the callbacks."""
+        connection.inbox.attach(loop)
+
+    def unregister_from_event_loop(self, connection: Connection, loop: Any) -> None:
+        """Ends :meth:`register_with_event_loop`."""
+        with connection.inbox.changed:
+            connection.inbox.detach()

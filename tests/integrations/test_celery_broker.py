@@ -1,0 +1,450 @@
+"""The kombu transport, through kombu's own classes and a real cluster."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import pytest
+from amqp.exceptions import ChannelError, NotFound, PreconditionFailed
+from kombu import Connection, Consumer, Exchange, Producer, Queue
+from kombu.exceptions import OperationalError
+
+import quorate
+import quorate.blocking
+import quorate.celery
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
+from quorate.ops.integrations.celery.broker.topology import matches
+from quorate.ops.nodes.issuing import create_ca, create_client, create_node
+from quorate.testing import Cluster
+from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import wait_until
+
+pytestmark = pytest.mark.cluster
+
+Connect = Callable[..., Any]
+JOBS = Queue("jobs")
+PATIENCE = 60
+
+
+@pytest.fixture
+def connect(quorate_url: str) -> Iterator[Connect]:
+    """Opens connections with transport options. Those with equal options share a client and its session."""
+    with ExitStack() as stack:
+
+        def opened(**options: Any) -> Any:
+            options = {"session_timeout": PATIENCE, "call_timeout": PATIENCE, **options}
+            connection = Connection(quorate_url, transport_options=options, connect_timeout=PATIENCE)
+            stack.callback(connection.connection.cluster.close)
+            closing.callback(connection.close)
+            return connection
+
+        with ExitStack() as closing:
+            yield opened
+
+
+@pytest.fixture
+def jobs(quorate_client: quorate.blocking.Client) -> Any:
+    """The work queue behind ``JOBS``."""
+    return quorate_client.work_queue("celery/queue/jobs")
+
+
+def send(connection: Any, *bodies: Any, queue: Any = JOBS, **options: Any) -> None:
+    for body in bodies:
+        Producer(connection).publish(body, routing_key=queue.name, declare=[queue], **options)
+
+
+def get(connection: Any, queue: Any = JOBS) -> Any:
+    return queue(connection.default_channel).get()
+
+
+def rest(connection: Any, queue: Any = JOBS) -> list[Any]:
+    """The bodies of all messages that are ready."""
+    return [message.payload for message in iter(lambda: get(connection, queue), None)]
+
+
+class Receiver:
+    """Consumes from queues, and acknowledges nothing."""
+
+    def __init__(self, connection: Any, *queues: Any, **options: Any) -> None:
+        self.connection = connection
+        self.messages: list[Any] = []
+        self.consumer = Consumer(connection, queues or [JOBS], on_message=self.messages.append, **options)
+        self.consumer.consume()
+
+    def until(self, count: int) -> list[Any]:
+        while len(self.messages) < count:
+            self.connection.drain_events(timeout=PATIENCE)
+        return [message.payload for message in self.messages]
+
+
+# --- Messages -----------------------------------------------------------------------------------------
+
+
+def test_a_message_keeps_its_bytes_headers_and_properties(connect: Connect) -> None:
+    connection, headers = connect(), {"when": datetime.now(UTC), "price": Decimal("1.5"), "list": [1, None]}
+    send(connection, bytes(range(256)), headers=headers, correlation_id="c", reply_to="r", not_amqp=object())
+    message = get(connection)
+    assert (message.body, message.headers) == (bytes(range(256)), headers)
+    assert (message.properties["correlation_id"], message.properties["reply_to"]) == ("c", "r")
+    assert message.delivery_info == {"exchange": "", "routing_key": "jobs", "redelivered": False}
+
+
+def test_a_published_message_outlasts_a_power_failure(connect: Connect, quorate_cluster: Cluster) -> None:
+    connection = connect()
+    send(connection, 1, 2)
+    quorate_cluster.kill()
+    quorate_cluster.heal().wait()
+    assert rest(connection) == [1, 2]
+
+
+def test_higher_priorities_come_first_and_equal_ones_in_order(connect: Connect) -> None:
+    connection = connect()
+    for body, priority in enumerate([None, 3, 200, 3, 0]):
+        send(connection, body, priority=priority)
+    assert Receiver(connection).until(5) == [2, 1, 3, 0, 4]
+
+
+def test_a_message_above_the_limit_is_refused_with_the_remedy(connect: Connect) -> None:
+    connection = connect()
+    with pytest.raises(quorate.TooLarge, match=r"1,048,576 \(1 MiB\); store the data elsewhere"):
+        send(connection, bytes(1 << 20), retry=True)
+    send(connection, bytes((1 << 20) - 400))
+    send(connection, "x" * (2 << 20), compression="zlib")
+    assert [len(body) for body in rest(connection)] == [(1 << 20) - 400, 2 << 20]
+
+
+def test_expired_messages_are_removed_without_a_consumer(connect: Connect, jobs: Any) -> None:
+    connection = connect()
+    send(connection, "gone", expiration=0.01)
+    send(connection, "gone at once", expiration=0)
+    send(connection, "stays", expiration=3600)
+    send(connect(), "gone by its queue", queue=Queue("jobs", message_ttl=0.01), expiration=3600)
+    wait_until(lambda: jobs.size() == 1)
+    assert rest(connection) == ["stays"]
+
+
+def test_a_distant_eta_waits_in_the_cluster_until_it_is_due_or_purged(connect: Connect, jobs: Any) -> None:
+    connection, now = connect(eta_lead=0), datetime.now(UTC)
+    send(connection, "tomorrow", headers={"eta": (now + timedelta(days=1)).isoformat()})
+    send(connection, "soon", headers={"eta": (now + timedelta(seconds=0.2)).isoformat()})
+    assert Receiver(connection).until(1) == ["soon"]
+    assert JOBS(connection.default_channel).purge() == 1
+    assert (jobs.stats().delayed, jobs.stats().assigned) == (0, 1)
+
+
+def test_a_foreign_value_becomes_a_dead_letter_and_stops_no_consumer(connect: Connect, jobs: Any) -> None:
+    connection = connect()
+    jobs.submit_many(["text", {"head": "{"}])
+    send(connection, "fine")
+    assert Receiver(connection).until(1) == ["fine"]
+    wait_until(lambda: jobs.stats().dead == 2)
+
+
+# --- Acknowledgements and prefetch --------------------------------------------------------------------
+
+
+def test_only_requeued_and_unacknowledged_messages_come_again(connect: Connect) -> None:
+    first, second = connect(), connect()
+    send(first, "acknowledged", "rejected", "requeued", "left")
+    acknowledged, rejected, requeued, left = (get(first) for _ in range(4))
+    acknowledged.ack()
+    rejected.reject()
+    requeued.requeue()
+    first.close()
+    again = list(iter(lambda: get(second), None))
+    assert [message.payload for message in again] == ["requeued", "left"]
+    assert all(message.delivery_info["redelivered"] for message in again)
+    with pytest.raises(first.connection_errors, match="the channel is closed"):
+        left.ack()
+
+
+def test_one_acknowledgement_can_cover_all_earlier_messages(connect: Connect) -> None:
+    connection = connect()
+    send(connection, 1, 2, 3)
+    [get(connection) for _ in range(3)][1].ack(multiple=True)
+    connection.close()
+    assert rest(connect()) == [3]
+
+
+def test_with_attempts_rejected_messages_are_dead_letters_but_restarts_cost_none(
+    connect: Connect, jobs: Any
+) -> None:
+    first, second = connect(attempts=1), connect(attempts=1)
+    send(first, "rejected", "requeued", "left")
+    get(first).reject()
+    get(first).requeue()
+    get(first)
+    first.close()
+    assert [task.value["body"] for task in jobs.dead_letters()] == [b"rejected", b"requeued"]
+    assert rest(second) == ["left"]
+
+
+def test_a_consumer_holds_no_more_than_its_prefetch_count_as_that_changes(
+    connect: Connect, jobs: Any
+) -> None:
+    connection = connect()
+    send(connection, *range(8))
+    receiver = Receiver(connection, prefetch_count=2)
+    assert (receiver.until(2), jobs.stats().assigned) == ([0, 1], 2)
+    receiver.consumer.qos(prefetch_count=4)
+    assert (receiver.until(4), jobs.stats().assigned) == ([0, 1, 2, 3], 4)
+    receiver.consumer.qos(prefetch_count=1)
+    for message in receiver.messages:
+        message.ack()
+    assert receiver.until(5)[4:] == [4]
+    wait_until(lambda: jobs.stats().completed == 4)
+    assert (jobs.stats().assigned, jobs.stats().ready) == (1, 3)
+
+
+def test_a_cancelled_consumer_returns_what_it_took_ahead(connect: Connect, jobs: Any) -> None:
+    connection = connect()
+    send(connection, 1, 2)
+    receiver = Receiver(connection, no_ack=True)
+    wait_until(lambda: jobs.stats().assigned == 2)
+    receiver.consumer.cancel()
+    wait_until(lambda: jobs.stats().ready == 2 and not jobs.stats().waiting)
+    assert not get(connection).delivery_info["redelivered"]
+
+
+def test_a_callback_that_raises_costs_no_other_message(connect: Connect) -> None:
+    connection = connect()
+    send(connection, 0, 1, 2)
+    seen: list[float] = []
+    Consumer(connection, [JOBS], callbacks=[lambda body, _: seen.append(2 / body)], no_ack=True).consume()
+    with pytest.raises(ZeroDivisionError):
+        connection.drain_events(timeout=PATIENCE)
+    while len(seen) < 2:
+        connection.drain_events(timeout=PATIENCE)
+    assert seen == [2, 1]
+
+
+def test_an_idle_consumer_waits_in_the_cluster_and_times_out_here(connect: Connect, jobs: Any) -> None:
+    receiver = Receiver(connect())
+    wait_until(lambda: jobs.stats().waiting == 1)
+    with pytest.raises(TimeoutError):
+        receiver.connection.drain_events(timeout=0.01)
+    send(connect(), "late")
+    assert receiver.until(1) == ["late"]
+
+
+# --- Routing ------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("pattern", "yes", "no"),
+    [
+        ("a.*", ["a.b"], ["a", "a.b.c", "aXb"]),
+        ("a.#", ["a", "a.b.c"], ["", "b.a"]),
+        ("#", ["", "a.b"], []),
+        ("#.b.#.*", ["b.c", "a.b.b.c"], ["b", "a.b"]),
+        ("x.#", [], ["#"]),
+        ("", [""], ["a"]),
+    ],
+)
+def test_topics_match_by_the_rules_of_amqp(pattern: str, yes: list[str], no: list[str]) -> None:
+    assert [key for key in (*yes, *no) if matches("topic", pattern, key)] == yes
+
+
+@pytest.mark.parametrize("exclusive", [False, True])
+@pytest.mark.parametrize(
+    ("kind", "expected"), [("direct", ["a/b.*"]), ("topic", ["a/b.c", "a/b.*"]), ("fanout", None)]
+)
+def test_a_publisher_follows_bindings_that_another_program_makes_later(
+    connect: Connect, kind: str, expected: list[str] | None, exclusive: bool
+) -> None:
+    exchange, keys = Exchange("news", kind), ["other", "a/b.c", "a/b.*"]
+    producer = Producer(connect(name="publisher"), exchange)
+    producer.publish("too early", routing_key=keys[-1])
+    receivers = [Receiver(connect(), Queue(name, exchange, keys[-1], exclusive=exclusive)) for name in "xy"]
+    for key in keys:
+        producer.publish(key, routing_key=key)
+    for receiver in receivers:
+        assert receiver.until(len(expected or keys)) == (expected or keys)
+
+
+def test_messages_that_no_queue_can_get_raise_errors_where_amqp_has_them(connect: Connect) -> None:
+    channel = connect().default_channel
+    with pytest.raises(NotFound, match="no exchange 'news'; declare it"):
+        Producer(channel).publish(1, exchange="news")
+    queue = Queue("jobs", Exchange("news"), "key")(channel)
+    queue.declare()
+    assert channel.get_bindings() == [{"source": "news", "routing_key": "key", "destination": "jobs"}]
+    queue.unbind_from(Exchange("news"), "key")
+    with pytest.raises(ChannelError, match="no queue is bound to 'news' for the key 'key'"):
+        Producer(channel).publish(1, exchange="news", routing_key="key", mandatory=True)
+    with pytest.raises(PreconditionFailed, match="has the type 'direct', not 'topic'"):
+        Exchange("news", "topic")(channel).declare()
+    with pytest.raises(ValueError, match="'headers'; use direct, topic or fanout"):
+        Exchange("other", "headers")(channel).declare()
+
+
+def test_a_message_waits_for_a_queue_that_is_declared_later(connect: Connect) -> None:
+    Producer(connect()).publish("early", routing_key="jobs")
+    assert Receiver(connect()).until(1) == ["early"]
+
+
+def test_a_deleted_queue_has_no_messages_and_no_bindings(connect: Connect) -> None:
+    connection = connect()
+    queue = Queue("jobs", Exchange("news"), "key")(connection.default_channel)
+    send(connection, 1, queue=queue)
+    with pytest.raises(PreconditionFailed, match="has messages; purge it"):
+        queue.delete(if_empty=True)
+    assert queue.delete() == 1
+    with pytest.raises(NotFound, match="no queue 'jobs'"):
+        queue.queue_declare(passive=True)
+    assert (connection.default_channel.get_bindings(), rest(connection)) == ([], [])
+
+
+def test_an_exclusive_queue_keeps_only_its_newest_messages(connect: Connect) -> None:
+    connection = connect()
+    short, last = Queue("short", exclusive=True, max_length=2), Queue("last", exclusive=True)
+    short(connection.default_channel).declare()
+    receiver, producer = Receiver(connection, last), Producer(connect(name="publisher"))
+    for body, name in enumerate(["short", "short", "short", "last"]):
+        producer.publish(body, routing_key=name)
+    receiver.until(1)
+    get(connection, short).requeue()
+    assert rest(connection, short) == [1, 2]
+
+
+def test_only_temporary_queues_without_users_are_removed(
+    connect: Connect, quorate_client: quorate.blocking.Client
+) -> None:
+    topology = quorate_client.sorted_map("celery/topology")
+    leaving, staying = connect(), connect()
+    for name in ("unused", "used", "kept"):
+        send(leaving, name, queue=Queue(name, expires=0.001))
+    Queue("used", expires=0.001)(staying.default_channel).declare()
+    Queue("kept")(staying.default_channel).declare()
+    leaving.close()
+    wait_until(lambda: len(list(topology.prefix("user/"))) == 1)
+
+    def is_swept() -> bool:
+        Queue(f"new {time.monotonic()}", expires=3600)(staying.default_channel).declare()
+        return not list(topology.prefix("temporary/unused")) and not list(topology.prefix("temporary/kept"))
+
+    wait_until(is_swept)
+    assert not quorate_client.work_queue("celery/queue/unused").exists()
+    assert [rest(staying, Queue(name)) for name in ("used", "kept")] == [["used"], ["kept"]]
+
+
+# --- Faults and forks ---------------------------------------------------------------------------------
+
+
+def test_a_lost_session_requeues_messages_and_tells_their_consumer(
+    connect: Connect, quorate_cluster: Cluster
+) -> None:
+    connection = connect(name="loser")
+    send(connection, 1)
+    Receiver(connection, prefetch_count=1).until(1)
+    quorate_cluster.end_session(connection.connection.cluster)
+    with pytest.raises(BrokerUnavailable, match="its 1 unacknowledged messages return"):
+        connection.drain_events(timeout=PATIENCE)
+    again = Receiver(connect(name="loser"))
+    assert again.until(1) == [1]
+    assert again.messages[0].delivery_info["redelivered"]
+
+
+def test_a_consumer_without_messages_goes_on_after_a_lost_session(
+    connect: Connect, quorate_cluster: Cluster, quorate_client: quorate.blocking.Client, jobs: Any
+) -> None:
+    topology = quorate_client.sorted_map("celery/topology")
+    receiver = Receiver(connect(name="loser"), JOBS, Queue("replies", exclusive=True))
+    wait_until(lambda: jobs.stats().waiting == 1)
+    ((key, _),) = topology.prefix("user/")
+    before = topology.entry(key)
+    quorate_cluster.end_session(receiver.connection.connection.cluster)
+    wait_until(lambda: topology.entry(key) not in (None, before))
+    for name in ("jobs", "replies"):
+        Producer(connect()).publish(name, routing_key=name)
+    assert sorted(receiver.until(2)) == ["jobs", "replies"]
+
+
+def test_a_publish_without_a_majority_raises_instead_of_returning(
+    connect: Connect, quorate_cluster: Cluster
+) -> None:
+    connection = connect()
+    send(connection, 1)
+    for node in quorate_cluster.nodes[1:]:
+        node.freeze()
+    try:
+        with pytest.raises(OperationalError, match=r"took longer than 0\.1 s"):
+            send(connection, 2, timeout=0.1, retry=True, retry_policy={"max_retries": 0})
+    finally:
+        quorate_cluster.heal().wait()
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_a_forked_process_publishes_and_leaves_its_parents_messages_alone(
+    connect: Connect, jobs: Any
+) -> None:
+    connection = connect()
+    send(connection, "parent")
+    receiver, producer = Receiver(connection), Producer(connection.default_channel)
+    receiver.until(1)
+    if (child := os.fork()) == 0:
+        code = 1
+        try:
+            producer.publish("old channel", routing_key="jobs")
+            with pytest.raises(BrokerUnavailable, match="from which this one was forked"):
+                receiver.messages[0].ack()
+            connection.collect()
+            send(connection, "new channel")
+            connection.close()
+            code = 0
+        finally:
+            os._exit(code)
+    assert os.waitpid(child, 0)[1] == 0
+    assert receiver.until(3) == ["parent", "old channel", "new channel"]
+    assert jobs.stats().assigned == 3
+
+
+# --- Settings -----------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("settings", "text"),
+    [
+        ({"transport_options": {"call_timout": 1}}, "no transport option 'call_timout'; did you mean 'call_t"),
+        ({"transport_options": {"sep": ":"}}, "no transport option 'sep'; remove it"),
+        ({"transport_options": {"call_timeout": 0}}, "'call_timeout' is 0; set it to a number of seconds"),
+        ({"transport_options": {"eta_lead": "1"}}, "'eta_lead' is '1'; set it to a number of seconds"),
+        ({"transport_options": {"attempts": 0}}, "'attempts' is 0; set it to a whole number from 1"),
+        ({"transport_options": {"prefix": None}}, "'prefix' is None; set it to printable text"),
+        ({"ssl": True}, "does not read broker_use_ssl; remove it, and use a URL such as quorates://"),
+        ({"password": "secret"}, "no broker user or password; set the transport option 'token'"),
+    ],
+)
+def test_a_bad_setting_is_refused_with_its_remedy(quorate_url: str, settings: Any, text: str) -> None:
+    with pytest.raises(ValueError, match=text):
+        Connection(quorate_url, **settings).connect()
+
+
+def test_a_url_with_several_hosts_survives_copies_and_banners(quorate_url: str) -> None:
+    assert quorate_url.count(",") == 2
+    assert Connection(quorate_url).clone().as_uri() == quorate_url
+
+
+def test_a_url_for_tls_names_the_certificates(tmp_path: Path) -> None:
+    create_ca(tmp_path, 1)
+    create_node(tmp_path, "n1", (), 1)
+    create_client(tmp_path, "alice", 1)
+    port = free_port(1)
+    config = quorate.ReplicaConfig(
+        name="n1", data=tmp_path / "data", listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 100}",
+        groups=1, tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
+    )  # fmt: skip
+    files = f"ca={tmp_path}/ca.crt&cert={tmp_path}/alice.crt&key={tmp_path}/alice.key"
+    with quorate.blocking.Replica(config) as replica:
+        replica.ready(timeout=PATIENCE)
+        connection = Connection(f"quorates://127.0.0.1:{port}/shop?{files}", connect_timeout=PATIENCE)
+        with connection.connection.cluster, connection:
+            send(connection, "secret")
+            assert rest(connection) == ["secret"]
