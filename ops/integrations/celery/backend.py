@@ -1,0 +1,346 @@
+"""Celery's result backend: ``result_backend = "quorate://n1:7400,n2:7400/shop"``."""
+
+from __future__ import annotations
+
+import math
+import operator
+import threading
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
+from functools import partial
+from typing import Any, Final
+
+from celery import maybe_signature, signals, states
+from celery.backends.base import BaseKeyValueStoreBackend
+from celery.exceptions import ChordError, ImproperlyConfigured
+from celery.exceptions import TimeoutError as WaitTimeout
+from celery.result import ResultSet
+from kombu.exceptions import EncodeError
+from kombu.utils.encoding import bytes_to_str
+
+from quorate.ops.integrations.celery.results.chords import DONE_SECONDS, Chords, Shape, ids_in, shape_of
+from quorate.ops.integrations.celery.results.options import read_options
+from quorate.ops.integrations.celery.results.recovery import guard_chord_task
+from quorate.ops.integrations.celery.results.retries import is_transient, logger, retrying
+from quorate.ops.integrations.celery.results.waiting import KeyFollower
+from quorate.ops.integrations.clients import shared_client
+from quorate.primitives.errors import TooLarge
+
+Meta = dict[str, Any]
+"""Celery's record of a task: ``status``, ``result``, ``traceback`` and more."""
+
+FIRST_READ_SECONDS: Final = 5.0
+"""A wait with a shorter limit gives its first read this long, so ``get(timeout=0)`` finds a finished task."""
+SMALL_PAYLOAD: Final = 16_384
+"""A state up to this length is replaced in one round trip, by a command that carries the old and the new."""
+
+signals.task_received.connect(guard_chord_task)
+
+
+class _Thread(threading.local):
+    """What the calling thread did last."""
+
+    key: str | None = None
+    """The key of the task whose state it stored."""
+    state: str | None = None
+    payload: str | bytes | None = None
+    """What it stored, if that is small and may be replaced."""
+
+
+class Backend(BaseKeyValueStoreBackend):
+    """Keeps results in a map, where they expire by themselves.
+
+    A worker stores a result in one round trip. A call that waits watches the keys of its own tasks while it
+    waits, so a program that only sends tasks never contacts the backend. Threads can share a backend, and a
+    forked process connects anew. ``result_backend_transport_options`` takes the fields of ``Options`` and the
+    arguments of ``quorate.blocking.connect``. Raises ImproperlyConfigured for an invalid URL or setting."""
+
+    key_t = staticmethod(bytes_to_str)
+    is_async = True
+    supports_autoexpire = True
+    supports_failure_expires = True
+    supports_native_join = True
+    supports_result_compression = True
+
+    def __init__(self, app: Any, url: str | None = None, expires: Any = None, **kwargs: Any) -> None:
+        settings = app.conf.result_backend_transport_options
+        try:
+            self._options: Final = read_options(settings)
+            self._client: Final = shared_client(url, settings)
+            self._entries: Final = self._client.map(self._options.map)
+        except (TypeError, ValueError, TooLarge) as error:
+            raise ImproperlyConfigured(f"Quorate's result backend: {error}") from error
+        super().__init__(app, url=url, expires=expires, **kwargs)
+        self._ttl: Final = self._ttl_of("result_expires", self.expires)
+        self._failure_ttl: Final = self._ttl_of("result_failure_expires")
+        self._chord_ttl: Final = self._ttl_of("result_chord_expires")
+        self._chords: Final = Chords(self._entries, self._options, self._chord_ttl)
+        self._thread: Final = _Thread()
+
+    def _ttl_of(self, setting: str, given: Any = None) -> float | None:
+        """Returns a setting in seconds, or None for no expiry. The default is ``result_expires``."""
+        given = self.app.conf.get(setting) if given is None else given
+        seconds = self.expires if given is None else self.prepare_expires(given)
+        try:
+            ttl = float(seconds or 0)
+        except (TypeError, ValueError):
+            ttl = math.nan
+        if not 0 <= ttl < math.inf:
+            raise ImproperlyConfigured(f"{setting} is {given!r}: give seconds, a timedelta, or 0 for never")
+        return ttl or None
+
+    def as_uri(self, include_password: bool = False) -> str:
+        """Returns the URL, which never holds a secret. Celery's parser refuses one with several hosts."""
+        return str(self.url or "quorate://")
+
+    def exception_safe_to_retry(self, exc: BaseException) -> bool:
+        """Lets ``result_backend_always_retry`` repeat calls whose time limit has passed."""
+        return isinstance(exc, TimeoutError) or is_transient(exc)
+
+    def __reduce__(self, args: tuple[Any, ...] = (), kwargs: dict[str, Any] | None = None) -> Any:
+        return super().__reduce__(args, {**(kwargs or {}), "url": self.url, "expires": self.expires})
+
+    # --- Entries ----------------------------------------------------------------------------------------
+
+    def get(self, key: str) -> Any:
+        """Returns the payload under a key, or None."""
+        return retrying(self._options.call_timeout, self._entries.get, key)
+
+    def mget(self, keys: Collection[str]) -> list[Any]:
+        """Returns the payload under each key, or None."""
+        found = retrying(self._options.call_timeout, self._entries.get_many, keys)
+        return [found.get(key) for key in keys]
+
+    def set(self, key: str, value: str | bytes) -> None:
+        """Stores a payload, such as a saved group, for ``result_expires``."""
+        retrying(self._options.call_timeout, self._entries.put, key, value, ttl=self._ttl)
+
+    def delete(self, key: str) -> None:
+        """Removes a payload."""
+        retrying(self._options.call_timeout, self._entries.remove, key)
+
+    def expire(self, key: str, value: float | None) -> None:
+        """Lets a payload expire in ``value`` seconds, or never with 0 or None."""
+        retrying(self._options.call_timeout, self._entries.set_ttl, key, value or None)
+
+    # --- Storing states ---------------------------------------------------------------------------------
+
+    def _store_result(
+        self, task_id: str, result: Any, state: str, traceback: str | None = None, request: Any = None,
+        **kwargs: Any,
+    ) -> Any:  # fmt: skip
+        meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
+        ttl = self._failure_ttl if state == states.FAILURE else self._ttl
+        if getattr(request, "chord", None):  # The body needs the result, however long the header takes.
+            ttl = ttl and self._chord_ttl and max(ttl, self._chord_ttl)
+        self._store(self.get_key_for_task(task_id), {**meta, "task_id": bytes_to_str(task_id)}, ttl)
+        return result
+
+    def _store(self, key: str, meta: Meta, ttl: float | None) -> None:
+        """Stores a state. If it is too large, raises EncodeError, which makes Celery fail the task. If the
+        state is a failure already, stores that error in the place of the task's."""
+        state = meta["status"]
+        try:
+            self._put_unless_succeeded(key, self.encode(meta), state, ttl)
+        except TooLarge as cause:
+            error = EncodeError(
+                f"the state {state} of task {meta['task_id']} is too large for Quorate ({cause}): keep large "
+                "data in a file or an object store, and return its name"
+            )
+            if state not in states.EXCEPTION_STATES:
+                raise error from cause
+            short = {name: meta.get(name) for name in ("task_id", "status", "date_done")}
+            short |= {"result": self.prepare_exception(error), "traceback": None, "children": []}
+            self._put_unless_succeeded(key, self.encode(short), state, ttl)
+
+    def _put_unless_succeeded(self, key: str, payload: str | bytes, state: str, ttl: float | None) -> None:
+        """Keeps a task's first success, which a second run after a lost worker must not replace."""
+        call, entries, last = partial(retrying, self._options.store_timeout), self._entries, self._thread
+        is_small = len(payload) <= SMALL_PAYLOAD
+        if last.key == key and last.payload is not None and is_small:
+            is_stored = call(entries.compare_and_set, key, last.payload, payload, ttl=ttl)
+        else:
+            is_stored = call(entries.put_if_absent, key, payload, ttl=ttl)
+        while not is_stored:
+            found: Any = call(entries.entry, key)
+            if found is None:
+                is_stored = call(entries.put_if_absent, key, payload, ttl=ttl)
+            elif self.decode(found.value)["status"] == states.SUCCESS:
+                break
+            else:
+                is_stored = call(entries.replace, key, payload, revision=found.revision, ttl=ttl)
+        last.key, last.state = key, state
+        last.payload = payload if is_stored and is_small and state != states.SUCCESS else None
+
+    # --- Waiting ----------------------------------------------------------------------------------------
+
+    def add_pending_result(self, result: Any, weak: bool = False) -> Any:
+        """Does nothing. Celery calls it for each task of a group, even if no call will wait for the group."""
+        return result
+
+    def remove_pending_result(self, result: Any) -> Any:
+        """Does nothing: a watch ends with the call that waits."""
+        return result
+
+    def wait_for(self, task_id: str, timeout: float | None = None, **options: Any) -> Meta:
+        """Waits until a task has finished, and returns its record."""
+        ((_, meta),) = self.get_many([task_id], timeout=timeout, **options)
+        return meta
+
+    def wait_for_pending(
+        self, result: Any, callback: Callable[..., object] | None = None, propagate: bool = True,
+        **options: Any,
+    ) -> Any:  # fmt: skip
+        """Implements ``AsyncResult.get``."""
+        result._maybe_set_cache(self.wait_for(result.id, **options))
+        return result.maybe_throw(callback=callback, propagate=propagate)
+
+    def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
+        """Yields the members of a group as they finish: a task with its record, a nested group with its
+        members. Celery then calls ``get`` on those, without a time limit, so they have to be finished."""
+        members = list(result.results)
+        missing = [0] * len(members)
+        waiting: dict[str, list[tuple[int, Any]]] = {}
+        for at, member in enumerate(members):
+            for task in _tasks_in(member):
+                if not task._cache and not (task.ignored and task is not member):
+                    waiting.setdefault(task.id, []).append((at, task))
+                    missing[at] += 1
+        yield from (_outcome(member) for at, member in enumerate(members) if not missing[at])
+        for task_id, meta in self.get_many(waiting, **options):
+            for at, task in waiting[task_id]:
+                task._maybe_set_cache(meta)
+                missing[at] -= 1
+                if not missing[at]:
+                    yield _outcome(members[at])
+
+    def get_many(
+        self, task_ids: Iterable[str], timeout: float | None = None, interval: float | None = 0.5,
+        no_ack: bool = True, on_message: Callable[[Meta], object] | None = None,
+        on_interval: Callable[[], object] | None = None, max_iterations: int | None = None,
+        READY_STATES: Collection[str] = states.READY_STATES,
+    ) -> Iterator[tuple[str, Meta]]:  # fmt: skip
+        """Yields the ids and records of tasks as they finish. Calls ``on_message`` with each state that it
+        sees, and ``on_interval`` every ``interval`` seconds, both in the calling thread. Raises Celery's
+        TimeoutError after ``timeout`` seconds. Ends after ``max_iterations`` intervals."""
+        self._ensure_not_eager()
+        ids = {self.get_key_for_task(task_id): task_id for task_id in task_ids}
+        interval = interval or 0.5
+        start = time.monotonic()
+        tick, ticks = start + interval, 0
+        with KeyFollower(self._client, self._entries, ids, self._options.watches) as follower:
+            while not follower.is_over:
+                now = time.monotonic()
+                limit = math.inf if timeout is None else timeout
+                deadline = start + (limit if follower.has_read else max(limit, FIRST_READ_SECONDS))
+                if now >= deadline:
+                    raise WaitTimeout("The operation timed out.")
+                if now >= tick:
+                    tick, ticks = now + interval, ticks + 1
+                    if max_iterations and ticks >= max_iterations and follower.has_read:
+                        return
+                    if on_interval is not None:
+                        on_interval()
+                for key, payload in follower.changes(min(tick, deadline) - now):
+                    meta = self.decode_result(payload)
+                    if on_message is not None:
+                        on_message(meta)
+                    if meta["status"] in READY_STATES:
+                        follower.finished(key)
+                        yield ids[key], meta
+
+    # --- Chords -----------------------------------------------------------------------------------------
+
+    def apply_chord(self, header_result_args: tuple[str, Iterable[Any]], body: Any, **kwargs: Any) -> None:
+        """Stores a chord before its header is sent. This runs a header that is a generator to its end: its
+        tasks get other ids if Celery sends them first."""
+        group_id, results = header_result_args
+        self._chords.begin(self.get_key_for_chord(group_id), shape_of(results))
+
+    def set_chord_size(self, group_id: str, chord_size: int) -> None:
+        """Stores the size of a header. Celery calls it before it sends the last task."""
+        self._chords.set_size(self.get_key_for_chord(group_id), chord_size)
+
+    def add_to_chord(self, chord_id: str, result: Any) -> None:
+        """Adds a task to a running chord. The body gets its result after those of the header."""
+        self._chords.add(self.get_key_for_chord(chord_id), shape_of([result]))
+
+    def on_chord_part_return(self, request: Any, state: str, result: Any, **kwargs: Any) -> None:
+        """Counts a finished task of a header. After the last one, sends the body or fails it."""
+        if not request.id or not request.group:
+            return
+        if (self._thread.key, self._thread.state) != (self.get_key_for_task(request.id), state):
+            # The task ignores its result, but the body needs it.
+            meta = {"task_id": request.id, "status": state, "result": self.encode_result(result, state)}
+            self._store(self._ignored_key(request.group, request.id), meta, self._chord_ttl or DONE_SECONDS)
+        self._count(request)
+
+    def count_if_succeeded(self, request: Any) -> None:
+        """Counts a task of a header whose success is stored, in case its process died before it could."""
+        if request.group and self.get_state(request.id) == states.SUCCESS:
+            self._count(request)
+
+    def _ignored_key(self, group_id: str, task_id: str) -> str:
+        return str(self.get_key_for_chord(group_id, f".result.{task_id}"))
+
+    def _count(self, request: Any) -> None:
+        key = self.get_key_for_chord(request.group)
+        self._chords.count(key, request.id, partial(self._send_body, request))
+
+    def _send_body(self, request: Any, header: Shape | None) -> None:
+        body = maybe_signature(request.chord, app=self.app)
+        try:
+            values = self._header_values(request.group, header)
+            try:
+                # Since Celery 5.7 this pauses between the attempts to publish.
+                getattr(self.app.amqp, "_retry_publish", operator.call)(body.delay, values)
+            except Exception as error:
+                raise ChordError(f"Callback error: {error!r}") from error
+        except ChordError as error:
+            logger.exception("Chord %r raised: %r", request.group, error)
+            self.chord_error_from_stack(body, error)
+
+    def _header_values(self, group_id: str, header: Shape | None) -> list[Any]:
+        """Returns the argument of a chord's body. Raises ChordError if a task failed or has no result."""
+        remedy = "raise result_chord_expires (result_expires before Celery 5.7)"
+        if header is None:
+            raise ChordError(f"chord {group_id} expired before its header finished: {remedy}")
+        ids = list(ids_in(header))
+        metas = self._finished({self.get_key_for_task(one): one for one in ids})
+        metas |= self._finished({self._ignored_key(group_id, one): one for one in ids if one not in metas})
+
+        def value(part: str | Shape) -> Any:
+            if not isinstance(part, str):
+                return [value(one) for one in part]
+            if part not in metas:
+                raise ChordError(f"the result of task {part} is gone: do not forget() it, or {remedy}")
+            result = metas[part]["result"]
+            if metas[part]["status"] in states.PROPAGATE_STATES:
+                cause = result if isinstance(result, Exception) else None
+                raise ChordError(f"Dependency {part} raised {result!r}") from cause
+            return result
+
+        return [value(part) for part in header]
+
+    def _finished(self, ids: dict[str, str]) -> dict[str, Meta]:
+        """Takes ids by key. Returns the records of those tasks that have finished, by id."""
+        found = retrying(self._options.store_timeout, self._entries.get_many, ids) if ids else {}
+        try:
+            metas = {ids[str(key)]: self.decode_result(payload) for key, payload in found.items()}
+        except Exception as error:
+            raise ChordError(f"Join error: {error!r}") from error
+        return {task_id: meta for task_id, meta in metas.items() if meta["status"] in states.READY_STATES}
+
+
+def _tasks_in(result: Any) -> Iterator[Any]:
+    """Yields a task's result object, or those of all tasks of a group."""
+    if isinstance(result, ResultSet):
+        for member in result.results:
+            yield from _tasks_in(member)
+    else:
+        yield result
+
+
+def _outcome(member: Any) -> tuple[str, Any]:
+    """What ``ResultSet.join_native`` expects for a finished member."""
+    return member.id, list(member.results) if isinstance(member, ResultSet) else member._cache

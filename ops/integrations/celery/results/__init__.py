@@ -1,0 +1,1 @@
+"""The parts of Celery's result backend."""

@@ -1,0 +1,41 @@
+"""Repeats the backend's calls after errors that pass, such as a lost session or a full disk."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
+
+from quorate.primitives.errors import QuorateError, Retry, UpgradeNeeded
+
+T = TypeVar("T")
+
+FIRST_PAUSE_SECONDS: Final = 0.05
+LONGEST_PAUSE_SECONDS: Final = 2.0
+
+logger: Final = logging.getLogger("quorate.celery.results")
+
+
+def is_transient(error: BaseException) -> bool:
+    """Whether a later attempt may succeed without an operator's help."""
+    if not isinstance(error, QuorateError) or isinstance(error, UpgradeNeeded):
+        return False
+    return error.retry != Retry.NEVER
+
+
+def retrying(seconds: float | None, method: Callable[..., T], /, *arguments: Any, **options: Any) -> T:
+    """Calls a method of the blocking client until it succeeds, for at most ``seconds``. The call must be
+    idempotent: a failed attempt may have taken effect."""
+    deadline = None if seconds is None else time.monotonic() + seconds
+    pause = FIRST_PAUSE_SECONDS
+    while True:
+        left = None if deadline is None else max(0.0, deadline - time.monotonic())
+        try:
+            return method(*arguments, **options, timeout=left)
+        except QuorateError as error:
+            if not is_transient(error) or (deadline is not None and time.monotonic() + pause >= deadline):
+                raise
+            logger.warning("the result backend repeats a call in %.2f s: %s", pause, error)
+        time.sleep(pause)
+        pause = min(2 * pause, LONGEST_PAUSE_SECONDS)

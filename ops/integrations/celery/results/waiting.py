@@ -1,0 +1,166 @@
+"""Follows the entries of the tasks that one call waits for, and no others."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future
+from functools import partial
+from queue import Empty, SimpleQueue
+from typing import Any, Final, Self
+
+from quorate.ops.integrations.celery.results.retries import is_transient, logger
+from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
+from quorate.primitives.watch import Event
+from quorate.router.blocking.handles import Client, Map
+from quorate.router.blocking.remote import Watch
+
+PAUSE_SECONDS: Final = 0.5
+"""After a read or a watch has failed, no new one starts for this long."""
+
+Found = list[tuple[str, Any]]
+"""Keys with their values."""
+
+
+class KeyFollower:
+    """Reports the values of keys until the caller says that a key is :meth:`finished`.
+
+    It reads all keys once. Then it watches the first ``window`` unfinished ones, and moves on as they finish.
+    It reads keys in a batch before it watches them, so a finished task costs no watch.
+
+    Only the caller's thread changes this object. The client's thread puts steps into the inbox."""
+
+    def __init__(self, client: Client, entries: Map, keys: Iterable[str], window: int) -> None:
+        self._client: Final = client
+        self._entries: Final = entries
+        self._window: Final = window
+        self._inbox: Final[SimpleQueue[Callable[[], Found]]] = SimpleQueue()
+        self._unwatched: Final = deque(keys)
+        self._unfinished: Final = set(self._unwatched)
+        self._watches: Final[dict[str, Future[Watch]]] = {}
+        self._reported: Final[dict[str, Any]] = {}
+        self._reading: Future[Any] | None = None
+        self._read_ahead = len(self._unwatched)
+        """How many more keys the next read takes than the window has room for. It grows while reads find
+        finished tasks, so that a caller who is behind the workers catches up in few round trips."""
+        self._paused_until = 0.0
+        self.has_read = False
+        """Whether the cluster has answered the first read."""
+
+    @property
+    def is_over(self) -> bool:
+        """Whether all keys are finished."""
+        return not self._unfinished
+
+    def finished(self, key: str) -> None:
+        """Stops following a key."""
+        self._unfinished.discard(key)
+        self._reported.pop(key, None)
+        self._unwatch(key)
+
+    def changes(self, seconds: float) -> Iterator[tuple[str, Any]]:
+        """Waits at most ``seconds`` for the next step, and yields the new values that it brings, if any.
+        Raises a ``QuorateError`` that a retry cannot overcome."""
+        pause = self._paused_until - time.monotonic()
+        if pause <= 0:
+            self._read_next()
+        try:
+            step = self._inbox.get(timeout=min(seconds, pause) if pause > 0 else seconds)
+        except Empty:
+            return
+        for key, value in step():
+            # A watch begins with the value that the read before it has found.
+            if key in self._unfinished and self._reported.get(key) != value:
+                self._reported[key] = value
+                yield key, value
+
+    def _read_next(self) -> None:
+        """Starts to read the next keys, once half of the window is free."""
+        if self._reading is None and self._unwatched and len(self._watches) <= self._window // 2:
+            count = self._window - len(self._watches) + self._read_ahead
+            keys: list[str] = []
+            while self._unwatched and len(keys) < count:
+                if (key := self._unwatched.popleft()) in self._unfinished:
+                    keys.append(key)
+            self._reading = self._client.submit(self._entries.get_many, keys)
+            self._when_done(self._reading, partial(self._on_read, keys))
+
+    def _on_read(self, keys: list[str], reading: Future[Any]) -> Found:
+        if self._has_failed(reading):
+            self._reading = None
+            self._unwatched.extendleft(reversed(keys))
+            return []
+        self.has_read = True
+        # A step of its own, because the caller first says which of these keys are finished.
+        self._inbox.put(partial(self._watch, keys))
+        return list(reading.result().items())
+
+    def _watch(self, keys: list[str]) -> Found:
+        self._reading = None
+        count = len(keys)
+        keys = [key for key in keys if key in self._unfinished]
+        self._read_ahead = 2 * (count - len(keys))
+        room = self._window - len(self._watches)
+        self._unwatched.extendleft(reversed(keys[room:]))
+        for key in keys[:room]:
+            self._watches[key] = self._client.submit(self._entries.watch, key, initial=True)
+            self._when_done(self._watches[key], partial(self._on_open, key))
+        return []
+
+    def _on_open(self, key: str, opening: Future[Watch]) -> Found:
+        if key in self._watches and self._has_failed(opening):
+            self._watch_again(key)
+        elif key in self._watches:
+            following = self._client.submit(opening.result().each, self._post_event)
+            self._when_done(following, partial(self._on_end, key))
+        return []
+
+    def _post_event(self, event: Event) -> None:
+        if event.kind in ("listed", "put"):
+            self._inbox.put(lambda: [(event.key, event.value)])
+
+    def _on_end(self, key: str, following: Future[None]) -> Found:
+        if key in self._watches:
+            self._has_failed(following)
+            self._watch_again(key)
+        return []
+
+    def _watch_again(self, key: str) -> None:
+        self._unwatch(key)
+        self._unwatched.appendleft(key)
+
+    def _unwatch(self, key: str) -> None:
+        opening = self._watches.pop(key, None)
+        if opening is not None and not opening.cancel():
+            opening.add_done_callback(_close)
+
+    def _when_done(self, future: Future[Any], step: Callable[[Future[Any]], Found]) -> None:
+        future.add_done_callback(lambda done: self._inbox.put(partial(step, done)))
+
+    def _has_failed(self, future: Future[Any]) -> bool:
+        """Returns whether a call has to be repeated. Raises its error if that would not help."""
+        error = future.exception()
+        if error is None:
+            return False
+        if not is_transient(error) and not isinstance(error, Compacted | Deleted | WatchOverflow):
+            raise error
+        if self._paused_until < time.monotonic():
+            logger.warning("the result backend watches results again in %.1f s: %s", PAUSE_SECONDS, error)
+            self._paused_until = time.monotonic() + PAUSE_SECONDS
+        return True
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Ends all watches, without waiting for the cluster."""
+        if self._reading is not None:
+            self._reading.cancel()
+        for key in list(self._watches):
+            self._unwatch(key)
+
+
+def _close(opening: Future[Watch]) -> None:
+    if opening.exception() is None:
+        opening.result().close()

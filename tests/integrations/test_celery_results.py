@@ -1,0 +1,345 @@
+"""Celery's result backend against a cluster. The tests store states as a worker would."""
+
+from __future__ import annotations
+
+import math
+import multiprocessing
+import pickle
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from datetime import timedelta
+from typing import Any
+
+import pytest
+from celery import Celery, chord, group, states
+from celery.app.task import Context
+from celery.exceptions import ChordError, ImproperlyConfigured
+from celery.exceptions import TimeoutError as WaitTimeout
+from kombu.exceptions import EncodeError
+
+from quorate.blocking import Client, Map
+from quorate.ops.integrations.clients import shared_client
+from quorate.testing import Cluster
+from tests.helpers.waiting import wait_until
+
+pytestmark = pytest.mark.cluster
+
+LONG = 60
+MakeApp = Callable[..., Celery]
+
+
+@pytest.fixture
+def make_app(quorate_url: str, quorate_namespace: str) -> Iterator[MakeApp]:
+    """Makes apps whose broker is in memory, with a queue of the test's own."""
+    with ExitStack() as stack:
+
+        def make(**settings: Any) -> Celery:
+            app = Celery(broker="memory://", backend=quorate_url, task_default_queue=quorate_namespace)
+            app.conf.update(settings)
+            return stack.enter_context(app)
+
+        yield make
+    shared_client(quorate_url, {}).close()
+
+
+@pytest.fixture
+def app(make_app: MakeApp) -> Celery:
+    return make_app()
+
+
+@pytest.fixture
+def entries(quorate_client: Client) -> Map:
+    return quorate_client.map("celery/results")
+
+
+@pytest.fixture
+def calls(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, Any]]:
+    """The name and the first argument of each call of a map."""
+    made: list[tuple[str, Any]] = []
+
+    def record(how: str) -> None:
+        original = getattr(Map, how)
+
+        def call(self: Map, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
+            made.append((name, arguments[0]))
+            return original(self, timeout, name, *arguments, **options)
+
+        monkeypatch.setattr(Map, how, call)
+
+    record("_call")
+    record("_iterate")
+    return made
+
+
+def sent(app: Celery) -> list[Context]:
+    """Takes the tasks that are in the queue, as the requests that a worker would make of them."""
+    with app.connection() as connection, connection.SimpleQueue(app.conf.task_default_queue, True) as queue:
+        messages = [queue.get_nowait() for _ in range(queue.qsize())]
+    return [Context(one.headers, args=one.payload[0], **one.payload[2]) for one in messages]
+
+
+def start_chord(app: Celery, size: int) -> tuple[Any, list[Context]]:
+    return chord([app.signature("part") for _ in range(size)], app.signature("body"), app=app)(), sent(app)
+
+
+def finish(app: Celery, request: Context, value: object) -> None:
+    app.backend.mark_as_done(request.id, value, request)
+
+
+# --- Storing --------------------------------------------------------------------------------------------
+
+
+def test_each_state_of_a_task_costs_one_call(app: Celery, calls: list[tuple[str, Any]]) -> None:
+    app.backend.mark_as_done("plain", 1)
+    app.backend.mark_as_started("tracked")
+    app.backend.store_result("tracked", {"done": 50}, "PROGRESS")
+    app.backend.mark_as_done("tracked", 2)
+    assert len(calls) == 4
+    assert [app.AsyncResult(name).get(LONG) for name in ("plain", "tracked")] == [1, 2]
+
+
+def test_sending_tasks_costs_the_backend_nothing(app: Celery, calls: list[tuple[str, Any]]) -> None:
+    app.send_task("one")
+    group([app.signature("part") for _ in range(5)], app=app).delay()
+    assert len(sent(app)) == 6
+    assert not calls
+
+
+def test_a_second_run_does_not_replace_a_success(make_app: MakeApp) -> None:
+    slow, quick = make_app().backend, make_app().backend
+    slow.mark_as_started("task")
+    quick.mark_as_done("task", "first")
+    slow.mark_as_failure("task", KeyError())
+    slow.mark_as_done("task", "second")
+    quick.mark_as_started("task")
+    assert slow.get_result("task") == "first"
+
+
+def test_results_live_as_long_as_the_settings_say(make_app: MakeApp, entries: Map) -> None:
+    backend = make_app(result_expires=timedelta(hours=1), result_failure_expires=9000).backend
+    backend.mark_as_done("good", 1)
+    backend.mark_as_failure("bad", KeyError())
+    make_app(result_expires=None).backend.mark_as_done("kept", 1)
+    good, bad, kept = (entries.ttl(f"celery-task-meta-{name}") or 0 for name in ("good", "bad", "kept"))
+    assert 0 < good < 4000 < bad < kept == math.inf
+    make_app(result_expires=0.1).backend.mark_as_done("brief", 1)
+    wait_until(lambda: backend.get_state("brief") == states.PENDING)
+
+
+def test_forgetting_leaves_nothing(app: Celery, entries: Map) -> None:
+    app.backend.mark_as_done("task", 1)
+    app.GroupResult("group", [app.AsyncResult("task")]).save()
+    restored = app.GroupResult.restore("group", app=app)
+    assert restored.get(LONG) == [1]
+    restored.forget()
+    restored.delete()
+    assert entries.size() == 0
+
+
+def test_binary_results_and_pickled_result_objects_come_back(make_app: MakeApp) -> None:
+    app = make_app(result_serializer="pickle", result_accept_content=["pickle"], result_compression="gzip")
+    app.backend.mark_as_done("task", bytes(2 << 20))
+    assert pickle.loads(pickle.dumps(app.AsyncResult("task"))).get(LONG) == bytes(2 << 20)
+
+
+def test_a_failure_that_is_too_large_is_stored_as_one_that_names_the_remedy(app: Celery) -> None:
+    app.backend.mark_as_failure("task", ValueError("x" * (1 << 20)))
+    with pytest.raises(EncodeError, match=r"FAILURE of task task is too large.*object store"):
+        app.AsyncResult("task").get(LONG)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"visibility_timeout": 5}, "no option 'visibility_timeout': remove it, or use one of call_timeout"),
+        ({"call_timeout": "5"}, "'call_timeout' is '5': give seconds"),
+        ({"store_timeout": 0}, "'store_timeout' is 0: give seconds"),
+        ({"watches": 0}, "'watches' is 0: give an int from 1"),
+        ({"map": ""}, "'map' is '': give a name"),
+        ({"global_keyprefix": 3}, "'global_keyprefix' is 3: give a str"),
+        ({"session_timeout": -1}, "-1"),
+    ],
+)
+def test_a_bad_option_is_named(make_app: MakeApp, options: dict[str, Any], message: str) -> None:
+    with pytest.raises(ImproperlyConfigured, match=message):
+        make_app(result_backend_transport_options=options).AsyncResult("task")
+
+
+def test_a_bad_time_to_live_is_named(make_app: MakeApp) -> None:
+    with pytest.raises(ImproperlyConfigured, match="result_expires is 'soon': give seconds"):
+        make_app(result_expires="soon").AsyncResult("task")
+
+
+# --- Waiting --------------------------------------------------------------------------------------------
+
+
+def test_a_wait_sees_each_state_without_polling(app: Celery, calls: list[tuple[str, Any]]) -> None:
+    seen: list[str] = []
+    idle = iter(range(5))
+
+    def on_interval() -> None:
+        if any(name == "watch" for name, _ in calls) and next(idle, None) == 4:
+            app.backend.store_result("task", None, "HALF")
+
+    def on_message(meta: dict[str, Any]) -> None:
+        seen.append(meta["status"])
+        if meta["status"] == "HALF":
+            app.backend.mark_as_done("other", 0)
+            app.backend.store_result("task", None, "MOST")
+            app.backend.mark_as_done("task", 7)
+
+    app.backend.mark_as_started("task")
+    app.backend.wait_for("task", LONG, interval=0.01, on_interval=on_interval, on_message=on_message)
+    assert seen == ["STARTED", "HALF", "MOST", "SUCCESS"]
+    key = "celery-task-meta-task"
+    assert [call for call in calls if call[0] in ("get", "get_many", "watch")] == [
+        ("get_many", [key]), ("watch", key),
+    ]  # fmt: skip
+
+
+def test_a_time_limit_ends_a_wait_but_not_for_a_finished_task(app: Celery) -> None:
+    app.backend.mark_as_done("done", 1)
+    done, pending = app.AsyncResult("done"), app.AsyncResult("pending")
+    assert done.get(timeout=0) == 1
+    for result in (pending, app.GroupResult("outer", [done, app.GroupResult("inner", [pending])])):
+        with pytest.raises(WaitTimeout):
+            result.get(timeout=0.05)
+
+
+def test_a_large_group_is_joined_by_few_watches(make_app: MakeApp, entries: Map) -> None:
+    app = make_app(result_backend_transport_options={"watches": 16})
+    ids = [f"task {number}" for number in range(5000)]  # More than a connection has watches.
+    metas = [{"task_id": one, "status": "SUCCESS", "result": one} for one in ids]
+    payloads = [(app.backend.get_key_for_task(one["task_id"]), app.backend.encode(one)) for one in metas]
+    batches = [dict(payloads[start : start + 1000]) for start in range(0, len(ids), 1000)]
+    result = app.GroupResult("group", [app.AsyncResult(one) for one in ids])
+    values = result.get(LONG, interval=0.05, on_interval=lambda: batches and entries.put_many(batches.pop(0)))
+    assert values == ids
+    assert result.on_ready.ready
+
+
+def test_a_failure_ends_a_join_before_the_other_tasks_do(app: Celery) -> None:
+    result = app.GroupResult("group", [app.AsyncResult("slow"), app.AsyncResult("bad")])
+    with pytest.raises(KeyError):
+        result.get(LONG, interval=0.05, on_interval=lambda: app.backend.mark_as_failure("bad", KeyError()))
+
+
+def test_threads_that_share_a_backend_each_get_their_result(make_app: MakeApp) -> None:
+    app = make_app(result_backend_thread_safe=True)
+    with ThreadPoolExecutor(16) as threads:
+        waits = [threads.submit(app.AsyncResult(f"task {number % 8}").get, LONG) for number in range(16)]
+        for number in range(8):
+            app.backend.mark_as_done(f"task {number}", number)
+        assert [wait.result() for wait in waits] == [*range(8), *range(8)]
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_a_forked_process_waits_and_stores(app: Celery) -> None:
+    app.backend.mark_as_started("question")
+    question = app.AsyncResult("question")
+    child = multiprocessing.get_context("fork").Process(
+        target=lambda: app.backend.mark_as_done("answer", 2 * question.get(LONG))
+    )
+    child.start()
+    app.backend.mark_as_done("question", 21)
+    assert app.AsyncResult("answer").get(LONG) == 42
+    child.join()
+
+
+def test_a_wait_outlasts_a_lost_session_a_deleted_map_and_the_loss_of_each_node(
+    app: Celery, quorate_cluster: Cluster, quorate_url: str, entries: Map
+) -> None:
+    def lose_node(number: int) -> None:
+        quorate_cluster.heal().wait()
+        quorate_cluster.nodes[number].kill()
+
+    faults: list[Callable[[], object]] = [
+        lambda: quorate_cluster.end_session(shared_client(quorate_url, {})), entries.delete,
+        lambda: lose_node(0), lambda: lose_node(1), lambda: lose_node(2),
+    ]  # fmt: skip
+
+    def on_message(meta: dict[str, Any]) -> None:
+        if faults:
+            faults.pop(0)()
+            app.backend.store_result("task", len(faults), "PROGRESS" if faults else states.SUCCESS)
+
+    app.backend.mark_as_started("task")
+    assert app.AsyncResult("task").get(5 * LONG, on_message=on_message) == 0
+
+
+# --- Chords ---------------------------------------------------------------------------------------------
+
+
+def test_a_chord_counts_a_task_once_however_often_it_runs(app: Celery) -> None:
+    _, (first, second, third) = start_chord(app, 3)
+    for request, value in ((third, "c"), (third, "again"), (first, "a"), (first, "again")):
+        finish(app, request, value)
+    assert not sent(app)
+    for request in (second, second, first, third):
+        finish(app, request, "b")
+    assert [body.args for body in sent(app)] == [[["a", "b", "c"]]]
+
+
+def test_runs_of_the_last_task_at_the_same_time_send_one_body(app: Celery) -> None:
+    _, (only,) = start_chord(app, 1)
+    with ThreadPoolExecutor(6) as threads:
+        list(threads.map(lambda _: finish(app, only, 1), range(6)))
+    assert len(sent(app)) == 1
+
+
+def test_a_task_of_a_chord_costs_two_calls(app: Celery, calls: list[tuple[str, Any]]) -> None:
+    _, (first, second, _) = start_chord(app, 3)
+    finish(app, first, 1)
+    calls.clear()
+    finish(app, second, 2)
+    assert [name for name, _ in calls] == ["put_if_absent", "add_once"]
+
+
+def test_a_smaller_chord_under_a_used_id_finishes(app: Celery) -> None:
+    for size in (3, 1):
+        _, requests = start_chord(app, size)
+        results = [app.AsyncResult(request.id) for request in requests]
+        app.backend.apply_chord(("nightly", results), None)
+        app.backend.set_chord_size("nightly", size)
+        requests[0].group = "nightly"
+        finish(app, requests[0], size)
+    assert [body.args for body in sent(app)] == [[[1]]]
+
+
+def test_the_body_gets_results_that_are_ignored_or_added(app: Celery) -> None:
+    _, (first, second) = start_chord(app, 2)
+    app.backend.mark_as_done(first.id, "ignored", first, store_result=False)
+    app.backend.add_to_chord(second.group, app.AsyncResult("added"))
+    finish(app, second, "plain")
+    assert not sent(app)
+    finish(app, Context(id="added", group=second.group, chord=second.chord), "added")
+    assert [body.args for body in sent(app)] == [[["ignored", "plain", "added"]]]
+    assert app.AsyncResult(first.id).state == states.PENDING
+
+
+def test_a_header_may_be_a_generator(app: Celery) -> None:
+    chord((app.signature("part") for _ in range(4)), app.signature("body"), app=app)()
+    for number, request in enumerate(sent(app)):
+        finish(app, request, number)
+    assert [body.args for body in sent(app)] == [[[0, 1, 2, 3]]]
+
+
+@pytest.mark.parametrize(
+    ("fault", "message"),
+    [("fails", "Dependency .* raised KeyError"), ("is forgotten", "is gone"), ("expires", "expired before")],
+)
+def test_a_chord_that_cannot_end_fails_its_body(app: Celery, entries: Map, fault: str, message: str) -> None:
+    result, (first, second) = start_chord(app, 2)
+    if fault == "fails":
+        app.backend.mark_as_failure(first.id, KeyError(), request=first)
+    else:
+        finish(app, first, 1)
+    if fault == "is forgotten":
+        app.backend.forget(first.id)
+    if fault == "expires":
+        entries.clear()
+    finish(app, second, 2)
+    with pytest.raises(ChordError, match=message):
+        app.AsyncResult(result.id).get(LONG)
+    assert not sent(app)
