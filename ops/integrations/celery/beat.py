@@ -1,0 +1,383 @@
+"""The scheduler for ``celery beat -S quorate``. Any number of beats may run, and one of them sends.
+
+A lock chooses the sender, but safety does not rest on it. A beat that gets the lock first puts the key
+``sender``, and then reads the last runs. It notes each run in a transaction that checks the revision of that
+key, and sends only afterwards. So a beat that was frozen cannot note a run, and no run is noted twice.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from concurrent.futures import Future
+from copy import copy
+from dataclasses import asdict, dataclass, replace
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+from uuid import uuid4
+
+from celery import beat, schedules
+from celery.utils.log import get_logger
+from kombu.common import ignore_errors
+
+from quorate import Check, Compacted, Deleted, Put, QuorateError, Remove, Retry
+from quorate.ops.integrations.celery.timetable import (
+    LAST,
+    MISSED,
+    SENDER,
+    SENDING,
+    LastRun,
+    MissedRun,
+    Timetable,
+    check_name,
+    periodic,
+)
+from quorate.ops.integrations.mirror import Mirror
+from quorate.router.blocking.handles import Grant
+
+logger: Final = get_logger("celery.beat.quorate")
+
+CALL_TIMEOUT_S: Final = 30.0
+TICK_S: Final = 1.0
+"""The longest wait in a tick. Celery notices only between ticks that it has to stop."""
+IDLE_S: Final = 30.0
+"""A connection to the broker that was idle for longer is replaced before a run is noted. It may be dead, and
+a message is not sent a second time."""
+HISTORY_S: Final = 60.0
+KEPT_MISSED: Final = 1000
+MAX_COUNTED: Final = 10_000
+STEPS: Final = 100
+"""For one transaction, which may have 128."""
+
+
+class _Fenced(Exception):
+    """Another beat may be the sender now."""
+
+
+@dataclass
+class _Plan:
+    """An entry as the sender follows it."""
+
+    source: Any
+    """The entry as it was configured. When that is replaced, so is the plan."""
+    entry: Any
+    """A copy with the last run."""
+    check_at: float = 0.0
+    """When to ask the entry whether it is due, on the monotonic clock."""
+
+
+class Scheduler(beat.Scheduler):
+    """Sends the entries of ``beat_schedule`` and of the :class:`Timetable` while it holds beat's lock.
+
+    No run is sent twice. A run that beat noted but may not have sent is listed as missed, and logged. After
+    an outage beat sends each entry that is due once, and lists the earlier runs of the outage as missed.
+
+    Settings of the app:
+
+    - ``beat_quorate_url``: the cluster. Default: the broker or the result backend if it is one, else the
+      environment variable ``QUORATE_URL``.
+    - ``beat_quorate_options``: arguments of ``quorate.blocking.connect``. Default: the transport options that
+      belong to the URL. Another beat takes over ``session_timeout`` seconds after the sender died.
+    - ``beat_quorate_name``: default ``celery beat``. Apps that share a namespace need different names.
+    """
+
+    def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
+        self._timetable: Final = Timetable(app, CALL_TIMEOUT_S)
+        self._runs: Final = self._timetable.stored_runs
+        self._woken: Final = threading.Event()
+        self._mirror: Final = Mirror(self._timetable.client, self._timetable.stored_entries, self._woken.set)
+        self._asking: Future[Grant] | None = None
+        self._grant: Grant | None = None
+        self._fence = 0
+        self._added: Final[dict[str, Any]] = {}
+        self._plans: Final[dict[str, _Plan]] = {}
+        self._last_runs: dict[str, LastRun] = {}
+        self._unconfirmed: str | None = None
+        """A run that was sent, and whose note is still to be removed."""
+        self._sent_at = time.monotonic()
+        self._is_ticking = False
+        super().__init__(app, *args, **kwargs)
+
+    @staticmethod
+    def timetable(app: Any, timeout: float | None = CALL_TIMEOUT_S) -> Timetable:
+        """Returns the entries and runs of the app's beats, which any program may read and change."""
+        return Timetable(app, timeout)
+
+    @property
+    def info(self) -> str:
+        """A line for beat's banner."""
+        return f"    . lock -> {self._timetable.lock.name}"
+
+    def setup_schedule(self) -> None:
+        """Reads ``beat_schedule``. Does not wait for the cluster."""
+        for name, fields in self.app.conf.beat_schedule.items():
+            try:
+                check_name(name)
+                self.add(**{**fields, "name": name})
+            except (AttributeError, TypeError, ValueError) as error:
+                _report_invalid(name, error)
+        self.install_default_entries(self.data)
+
+    def tick(self, *_: Any, **__: Any) -> float:
+        """Sends what is due. It waits by itself, so that a change or the lock can end the wait."""
+        self._is_ticking = True
+        try:
+            self._woken.clear()
+            self._woken.wait(max(0.0, min(self._work(), TICK_S, self.max_interval)))
+        finally:
+            self._is_ticking = False
+        return 0
+
+    def close(self) -> None:
+        """Hands over to the next beat."""
+        if self._is_ticking:
+            return  # Celery's signal handler has interrupted a tick. Celery closes again after the tick.
+        try:
+            self._confirm(TICK_S)
+        except (QuorateError, TimeoutError) as error:
+            logger.warning("beat: the last run was sent, but will be listed as missed: %r", error)
+        self._resign()
+        super().close()
+
+    def _work(self) -> float:
+        """Returns the seconds until there is more to do."""
+        try:
+            self._confirm(CALL_TIMEOUT_S)
+            if self._grant is None and not self._take_over():
+                return TICK_S
+            self._check_lock()
+            return self._send_due()
+        except _Fenced:
+            logger.warning("beat: lost the lock %r, and waits for it again", self._timetable.lock.name)
+        except (QuorateError, TimeoutError) as error:
+            is_final = isinstance(error, QuorateError) and error.retry is Retry.NEVER
+            if is_final and not isinstance(error, Compacted | Deleted):
+                raise
+            logger.warning("beat: a call to the cluster failed, so it asks for the lock again: %r", error)
+        self._resign()
+        return TICK_S
+
+    # --- Being the sender -----------------------------------------------------------------------------
+
+    def _take_over(self) -> bool:
+        """Asks for the lock. Once it is granted, fences the other beats and reads where they stopped."""
+        if self._asking is None:
+            logger.info("beat: waits for the lock %r", self._timetable.lock.name)
+            self._asking = self._timetable.client.submit(self._timetable.lock.acquire)
+            self._asking.add_done_callback(lambda _: self._woken.set())
+        if not self._asking.done():
+            return False
+        asked, self._asking = self._asking, None
+        self._grant = asked.result()
+        self._check_lock()
+        self._fence = self._runs.put(SENDER, self._grant.token, timeout=CALL_TIMEOUT_S)
+        self._runs.keep_history(HISTORY_S, timeout=CALL_TIMEOUT_S)
+        self._last_runs = self._timetable.last_runs()
+        for key, note in self._timetable.records(SENDING).items():
+            self._miss(key, MissedRun(**note))
+        logger.info("beat: has the lock %r, and sends from now on", self._timetable.lock.name)
+        return True
+
+    def _resign(self) -> None:
+        """Gives up the lock, and all that it has read. Does not wait for the cluster."""
+        if self._asking is not None and not self._asking.cancel() and self._asking.exception() is None:
+            self._grant = self._asking.result()
+        if self._grant is not None and not self._grant.lost:
+            self._timetable.client.submit(self._grant.release)
+        self._asking = self._grant = None
+        self._mirror.close()
+        self._plans.clear()
+
+    def _check_lock(self) -> None:
+        if self._grant is None or self._grant.lost:
+            raise _Fenced
+
+    def _write(self, *steps: Put | Remove) -> None:
+        """Changes the key space, unless another beat has taken over."""
+        if not self._runs.transact([Check(SENDER, revision=self._fence)], steps, timeout=CALL_TIMEOUT_S):
+            raise _Fenced
+
+    # --- Entries --------------------------------------------------------------------------------------
+
+    def _read_changes(self) -> None:
+        for name in self._mirror.update():
+            self._added.pop(name, None)
+            if (stored := self._mirror.entries.get(name)) is None:
+                if name not in self.data:
+                    self._last_runs.pop(name, None)
+                continue
+            try:
+                check_name(name)
+                entry = periodic(stored.value)
+                self._added[name] = self.Entry(
+                    name, entry.task, schedule=entry.schedule(self.app), args=entry.args, kwargs=entry.kwargs,
+                    options=entry.options, app=self.app,
+                )  # fmt: skip
+            except (OverflowError, ValueError) as error:
+                _report_invalid(name, error)
+
+    def _plan(self) -> None:
+        """Makes the plans match the entries. It notes when it first sees an entry, because an interval must
+        not begin again with each new sender."""
+        sources = {**self.data, **self._added}
+        for name in self._plans.keys() - sources.keys():
+            del self._plans[name]
+        first_seen = []
+        for name, source in sources.items():
+            if name in self._plans and self._plans[name].source is source:
+                continue
+            if name not in self._last_runs:
+                last = LastRun(_utc(source.last_run_at), source.total_run_count, repr(source.schedule))
+                self._last_runs[name] = last
+                first_seen.append(Put(LAST + name, asdict(last)))
+            self._plans[name] = _Plan(source, _resumed(source, self._last_runs[name]))
+        for start in range(0, len(first_seen), STEPS):
+            self._write(*first_seen[start : start + STEPS])
+
+    def _send_due(self) -> float:
+        self._read_changes()
+        if not self._mirror.is_listed:
+            return TICK_S
+        self._plan()
+        for name, plan in self._plans.items():
+            if plan.check_at > time.monotonic():
+                continue
+            try:
+                is_due, seconds = self.is_due(plan.entry)
+                seconds = self.max_interval if seconds is None else min(seconds, self.max_interval)
+            except Exception:
+                logger.exception("beat: cannot tell when the entry %r is due; correct its schedule", name)
+                is_due, seconds = False, self.max_interval
+            plan.check_at = time.monotonic() + seconds
+            if is_due:
+                self._run(name, plan)
+        return min((plan.check_at - time.monotonic() for plan in self._plans.values()), default=TICK_S)
+
+    # --- Runs -----------------------------------------------------------------------------------------
+
+    def _run(self, name: str, plan: _Plan) -> None:
+        """Notes a run, sends it, and removes the note."""
+        if time.monotonic() - self._sent_at > IDLE_S:
+            self._disconnect()
+        producer = self.producer  # Waits for the broker. Meanwhile the run stays due.
+        self._check_lock()
+        entry, before = plan.entry, self._last_runs[name]
+        last = LastRun(_utc(entry.default_now()), before.count + 1, repr(entry.schedule))
+        task_id = str(entry.options.get("task_id") or uuid4())
+        note = MissedRun(name, str(entry.task), last.at, "interrupted", number=last.count, task_id=task_id)
+        key = _key(last.at)
+        steps = [Put(LAST + name, asdict(last)), Put(SENDING + key, asdict(note))]
+        skipped = _skipped(entry, before, last)
+        if skipped is not None:
+            steps.append(Put(MISSED + _key(skipped.at), asdict(skipped)))
+        self._write(*steps)
+        self._last_runs[name], plan.entry = last, _resumed(plan.source, last)
+        if skipped is not None:
+            logger.warning("beat: skipped %d runs of %r from %s on", skipped.runs, name, skipped.at)
+        self._check_lock()
+        if (error := self._send(plan.entry, note, producer)) is None:
+            self._unconfirmed = key
+            self._confirm(CALL_TIMEOUT_S)
+        else:
+            self._miss(key, replace(note, reason="failed", error=error))
+        if skipped is not None:
+            self._trim_missed()
+
+    def _send(self, entry: Any, note: MissedRun, producer: Any) -> str | None:
+        """Sends a run once: Celery's retry would repeat a message that the broker has. Returns the error."""
+        logger.info("Scheduler: Sending due task %s (%s)", entry.name, entry.task)
+        try:
+            headers = {**(entry.options.get("headers") or {}), "beat_run": note.number}
+            options = {"retry": False, **entry.options, "task_id": note.task_id, "headers": headers}
+            self.apply_async(_changed(entry, options=options), producer=producer, advance=False)
+        except Exception as error:
+            logger.exception("beat: cannot send run %d of %r", note.number, entry.name)
+            self._disconnect()
+            return str(error)[:500]
+        self._sent_at = time.monotonic()
+        return None
+
+    def _disconnect(self) -> None:
+        """Has the base class connect again for the next message."""
+        self.__dict__.pop("producer", None)
+        if (connection := self.__dict__.pop("connection", None)) is not None:
+            ignore_errors(connection, connection.release)
+        self._sent_at = time.monotonic()
+
+    def _confirm(self, timeout: float) -> None:
+        """Removes the note of the run that was sent. This needs no fence: a beat that took over meanwhile has
+        listed the run as missed, and is corrected."""
+        if (key := self._unconfirmed) is not None:
+            self._runs.transact([], [Remove(SENDING + key), Remove(MISSED + key)], timeout=timeout)
+            self._unconfirmed = None
+
+    def _miss(self, key: str, run: MissedRun) -> None:
+        """Lists a noted run as missed, unless its sender has confirmed it meanwhile."""
+        steps: list[Put | Remove] = [Remove(SENDING + key), Put(MISSED + key, asdict(run))]
+        if self._runs.transact([Check(SENDING + key, exists=True)], steps, timeout=CALL_TIMEOUT_S):
+            logger.warning(
+                "beat: missed run %d of %r at %s (%s): the task %s may not have been sent",
+                run.number, run.entry, run.at, run.reason, run.task_id,
+            )  # fmt: skip
+            self._trim_missed()
+
+    def _trim_missed(self) -> None:
+        excess = self._runs.size(prefix=MISSED, timeout=CALL_TIMEOUT_S) - KEPT_MISSED
+        if excess > 0:
+            oldest = self._runs.prefix(MISSED, limit=min(excess, STEPS), timeout=CALL_TIMEOUT_S)
+            self._write(*(Remove(key) for key, _ in oldest))
+
+
+def _report_invalid(name: object, error: Exception) -> None:
+    logger.error("beat: leaves out the entry %r: %s", name, error)
+
+
+def _key(at: datetime) -> str:
+    """Returns a new key for a run. Keys are in the order of their times."""
+    return f"{at.isoformat(timespec='microseconds')} {uuid4().hex}"
+
+
+def _utc(at: datetime) -> datetime:
+    """Celery takes a time without a zone for UTC."""
+    return at.replace(tzinfo=UTC) if at.tzinfo is None else at.astimezone(UTC)
+
+
+def _in_zone_of(entry: Any, at: datetime) -> datetime:
+    """Some versions of Celery match a crontab against the last run in the zone that this time has."""
+    zone = entry.default_now().tzinfo
+    return at.astimezone(UTC).replace(tzinfo=None) if zone is None else at.astimezone(zone)
+
+
+def _changed(entry: Any, **fields: Any) -> Any:
+    """Returns a copy of an entry with other fields. ``copy`` would take the app from their schedule."""
+    return type(entry)(**dict(entry, **fields))
+
+
+def _resumed(source: Any, last: LastRun) -> Any:
+    """Returns a copy of an entry that goes on after ``last``."""
+    return _changed(source, last_run_at=_in_zone_of(source, last.at), total_run_count=last.count)
+
+
+def _skipped(entry: Any, before: LastRun, last: LastRun) -> MissedRun | None:
+    """Returns the runs that were due between two runs, of an interval or a crontab that has not changed."""
+    if before.schedule != last.schedule:
+        return None
+    if type(entry.schedule) is schedules.schedule and entry.schedule.seconds > 0:
+        first = before.at + entry.schedule.run_every
+        due = (last.at - before.at) // entry.schedule.run_every
+    elif type(entry.schedule) is schedules.crontab:
+        first = at = _next_after(entry, before.at)
+        due = 0
+        while at <= last.at and due <= MAX_COUNTED:
+            at, due = _next_after(entry, at), due + 1
+    else:
+        return None
+    return MissedRun(entry.name, str(entry.task), first, "skipped", runs=due - 1) if due > 1 else None
+
+
+def _next_after(entry: Any, at: datetime) -> datetime:
+    """Returns when a crontab is due after a run. Celery only tells how long that is from now."""
+    table, local = copy(entry.schedule), _in_zone_of(entry, at)
+    table.app, table.tz, table.nowfun = entry.app, entry.schedule.tz, lambda: local
+    remaining: timedelta = table.remaining_estimate(local)
+    return at + remaining

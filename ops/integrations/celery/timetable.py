@@ -1,0 +1,215 @@
+"""What beat keeps in the cluster, and the calls by which programs read and change it.
+
+The map ``NAME entries`` has the entries that programs put. The key space ``NAME runs`` has these keys:
+
+    sender            put by each beat that begins to send; its revision fences the beats before it
+    last/ENTRY        the last run of an entry
+    sending/RUN       a run that is noted, and not yet known to be sent
+    missed/RUN        a run that may not have been sent
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Any, Final, Literal, cast
+from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+
+from celery import schedules
+
+from quorate.ops.integrations.clients import is_cluster_url, shared_client
+from quorate.ops.integrations.settings import check_options, check_seconds
+from quorate.router.blocking.handles import Client
+
+SENDER: Final = "sender"
+LAST: Final = "last/"
+SENDING: Final = "sending/"
+MISSED: Final = "missed/"
+MAX_NAME_BYTES: Final = 1000
+"""What a key leaves for the name of an entry."""
+
+
+@dataclass(frozen=True)
+class Periodic:
+    """An entry that a program has put; see :meth:`Timetable.put`."""
+
+    task: str
+    every: float | None = None
+    cron: str | None = None
+    timezone: str | None = None
+    args: list[Any] = field(default_factory=list)
+    kwargs: dict[str, Any] = field(default_factory=dict)
+    options: dict[str, Any] = field(default_factory=dict)
+
+    def schedule(self, app: Any) -> Any:
+        """Returns Celery's schedule for the entry. Raises ValueError if a field is invalid."""
+        for name, kind in (("task", str), ("args", list), ("kwargs", dict), ("options", dict)):
+            if not isinstance(getattr(self, name), kind):
+                raise ValueError(f"{name} is {getattr(self, name)!r}; give a {kind.__name__}")  # noqa: TRY004
+        if (self.every is None) == (self.cron is None):
+            raise ValueError(f"every is {self.every!r} and cron is {self.cron!r}; give one of them")
+        if self.cron is None:
+            if self.timezone is not None:
+                raise ValueError(f"timezone {self.timezone!r} has no effect on every; leave it out")
+            return schedules.schedule(timedelta(seconds=check_seconds("every", self.every)), app=app)
+        try:
+            minute, hour, day, month, weekday = self.cron.split()
+            table = schedules.crontab(minute, hour, weekday, day, month, app=app)
+        except (AttributeError, ValueError, schedules.ParseException) as error:
+            remedy = "give minute, hour, day, month and weekday, as in '0 4 * * *'"
+            raise ValueError(f"cron is {self.cron!r} ({error}); {remedy}") from None
+        if self.timezone is not None:
+            try:
+                table.tz = ZoneInfo(self.timezone)
+            except (OSError, TypeError, ValueError, ZoneInfoNotFoundError):
+                raise ValueError(f"timezone is {self.timezone!r}; give a name like 'Europe/Paris'") from None
+            table.nowfun = partial(datetime.now, table.tz)
+        return table
+
+
+@dataclass(frozen=True)
+class LastRun:
+    """How far beat has come with an entry."""
+
+    at: datetime
+    """When beat noted the last run. Before the first run: when beat first saw the entry."""
+    count: int
+    """How many runs beat has noted. Each message has its number in the header ``beat_run``."""
+    schedule: str
+    """The entry's schedule at that time, as Celery prints it."""
+
+
+@dataclass(frozen=True)
+class MissedRun:
+    """A run that was not sent, or may not have been. Beat never sends it again."""
+
+    entry: str
+    task: str
+    at: datetime
+    """When beat noted the run. For ``skipped``: when the first of the runs was due."""
+    reason: Literal["interrupted", "failed", "skipped"]
+    """``interrupted``: beat died or lost its lock while sending. ``failed``: sending raised an error. The
+    broker may have the message in both cases. ``skipped``: the next run was due before a beat could send."""
+    runs: int = 1
+    """How many runs in a row were skipped. Those of a crontab are counted up to 10,000."""
+    number: int | None = None
+    """The header ``beat_run`` of the message. None for ``skipped``."""
+    task_id: str | None = None
+    """The id of the task, by which the result backend tells whether it ran. None for ``skipped``."""
+    error: str | None = None
+    """The error, for ``failed``."""
+
+
+class Timetable:
+    """The entries and runs of an app's beats, for any program with the app's settings.
+
+        timetable = quorate.celery.Scheduler.timetable(app)
+        timetable.put("report", "shop.report", cron="0 4 * * *", timezone="Europe/Paris")
+        for run in timetable.missed():
+            print(run.entry, run.at, run.reason)
+
+    Each call raises TimeoutError if the cluster does not answer within ``timeout`` seconds.
+    """
+
+    def __init__(self, app: Any, timeout: float | None = 30.0) -> None:
+        self._app: Final = app
+        self._timeout: Final = timeout
+        name = app.conf.get("beat_quorate_name", "celery beat")
+        if not isinstance(name, str) or not name:
+            raise ValueError(f"beat_quorate_name is {name!r}; give a text such as 'shop beat'")
+        self.client: Final = _client(app.conf)
+        self.lock: Final = self.client.lock(name)
+        self.stored_entries: Final = self.client.map(f"{name} entries", pinned=True)
+        self.stored_runs: Final = self.client.kv(f"{name} runs")
+
+    def put(
+        self, name: str, task: str, *, every: float | timedelta | None = None, cron: str | None = None,
+        timezone: str | None = None, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None,
+        options: Mapping[str, Any] | None = None,
+    ) -> None:  # fmt: skip
+        """Adds or replaces an entry. It takes the place of an entry of that name in ``beat_schedule``.
+
+        Give either ``every``, in seconds, or ``cron``, five fields as in a crontab file. ``timezone`` is that
+        of ``cron``, by default the app's. ``options`` are those of ``apply_async``. A replaced entry keeps
+        its last run. Raises ValueError for an invalid field, and TypeError for what a map cannot store.
+        """
+        check_name(name)
+        if isinstance(args, str | bytes):
+            raise ValueError(f"args is {args!r}; give a list, such as [{args!r}]")  # noqa: TRY004
+        seconds = every.total_seconds() if isinstance(every, timedelta) else every
+        entry = Periodic(task, seconds, cron, timezone, list(args), dict(kwargs or {}), dict(options or {}))
+        entry.schedule(self._app)
+        self.stored_entries.put(name, asdict(entry), timeout=self._timeout)
+
+    def remove(self, name: str) -> bool:
+        """Removes an entry that a program has put, and its last run. Returns whether there was one."""
+        if not self.stored_entries.remove(name, timeout=self._timeout):
+            return False
+        if name not in self._app.conf.beat_schedule:
+            self.stored_runs.remove(LAST + name, timeout=self._timeout)
+        return True
+
+    def entries(self) -> dict[str, Periodic]:
+        """Returns the entries that programs have put. Leaves out values that are no entries, which beat
+        reports in its log."""
+        found = self.stored_entries.items(timeout=self._timeout)
+        return {str(name): periodic(value) for name, value in found if _is_entry(value)}
+
+    def last_runs(self) -> dict[str, LastRun]:
+        """Returns the last run of each entry that a beat has seen, also of those in ``beat_schedule``."""
+        return {name: LastRun(**value) for name, value in self.records(LAST).items()}
+
+    def missed(self) -> list[MissedRun]:
+        """Returns the missed runs, oldest first. The cluster keeps the newest 1,000."""
+        return [MissedRun(**value) for value in self.records(MISSED).values()]
+
+    def clear_missed(self) -> None:
+        """Forgets all missed runs."""
+        self.stored_runs.remove_range(prefix=MISSED, timeout=self._timeout)
+
+    def records(self, prefix: str) -> dict[str, dict[str, Any]]:
+        """Returns the values of the key space below a prefix, by the rest of their keys."""
+        found = self.stored_runs.prefix(prefix, timeout=self._timeout)
+        return {str(key).removeprefix(prefix): cast("dict[str, Any]", value) for key, value in found}
+
+
+def check_name(name: object) -> None:
+    """Raises ValueError unless an entry can have this name."""
+    if not isinstance(name, str) or not 0 < len(name.encode()) <= MAX_NAME_BYTES:
+        raise ValueError(f"the name of an entry is {name!r}; give a text of 1 to {MAX_NAME_BYTES} bytes")
+
+
+def periodic(value: Any) -> Periodic:
+    """Returns the entry for a value of the map. Raises ValueError if it has other fields."""
+    if not _is_entry(value):
+        raise ValueError(f"{value!r} is not an entry; put it again with Scheduler.timetable(app).put")
+    return Periodic(**value)
+
+
+def _is_entry(value: object) -> bool:
+    return isinstance(value, dict) and {"task"} <= value.keys() <= Periodic.__dataclass_fields__.keys()
+
+
+def _client(conf: Any) -> Client:
+    """Returns the client for beat's own URL, or else that of the broker or of the result backend."""
+    options = conf.get("beat_quorate_options") or {}
+    check_options("beat_quorate_options", options)
+    if (url := conf.get("beat_quorate_url")) is not None:
+        if not is_cluster_url(url):
+            raise ValueError(f"beat_quorate_url is {url!r}; give a URL like 'quorate://HOST:PORT/NAMESPACE'")
+        return shared_client(url, options)
+    for url, inherited in (
+        (conf.broker_write_url, conf.broker_transport_options),
+        (conf.result_backend, conf.result_backend_transport_options),
+    ):
+        if is_cluster_url(url):
+            return shared_client(url, {**(inherited or {}), **options})
+    if not os.environ.get("QUORATE_URL"):
+        raise ValueError(
+            "neither the broker nor the result backend is a Quorate cluster; "
+            "set beat_quorate_url = 'quorate://HOST:PORT/NAMESPACE', or QUORATE_URL"
+        )
+    return shared_client(None, options)

@@ -1,0 +1,130 @@
+"""A copy of a map for a scheduler's loop, which sleeps until the map changes."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from typing import Any, Final
+
+from quorate import Compacted, Deleted, Event, WatchOverflow
+from quorate.router.blocking.handles import Client, Map
+from quorate.router.blocking.remote import Watch
+
+
+class Mirror:
+    """The entries of a map, for one thread at a time. They change only in :meth:`update`.
+
+    The client's thread calls ``wake`` when an update has something to do. The watch begins with the first
+    update. Memory is bounded by the size of the map, even if no further update comes.
+    """
+
+    def __init__(self, client: Client, source: Map, wake: Callable[[], object]) -> None:
+        self._client: Final = client
+        self._source: Final = source
+        self._wake: Final = wake
+        self._inbox: _Inbox | None = None
+        self.entries: Final[dict[Any, Event]] = {}
+        """The last event of each key that has an entry, with its value and revision."""
+        self.is_listed = False
+        """Whether ``entries`` has been complete at some time."""
+
+    def update(self) -> set[Any]:
+        """Applies the changes that have arrived, and returns their keys. Does not wait for the cluster.
+        Raises the error that ended the watch, unless listing again cures it; the next call tries again."""
+        if self._inbox is None:
+            self._inbox = _Inbox(self._client, self._source, self._wake)
+        inbox = self._inbox
+        try:
+            events = inbox.take()
+        except (Compacted, Deleted, WatchOverflow, _Cleared):
+            self.close()
+            return self.update()
+        except Exception:
+            self.close()
+            raise
+        if events is None:
+            return set()
+        changed = set(events)
+        if not inbox.is_applied:
+            changed.update(self.entries)
+            self.entries.clear()
+            inbox.is_applied = self.is_listed = True
+        for key, event in events.items():
+            if event is None:
+                del self.entries[key]
+            else:
+                self.entries[key] = event
+        return changed
+
+    def close(self) -> None:
+        """Ends the watch. The next update lists the map again."""
+        if self._inbox is not None:
+            self._inbox.close()
+        self._inbox, self.is_listed = None, False
+
+
+class _Cleared(Exception):
+    """A partition was cleared. That is rare, so the mirror lists the map again."""
+
+
+class _Inbox:
+    """Collects the last event of each key from one watch."""
+
+    def __init__(self, client: Client, source: Map, wake: Callable[[], object]) -> None:
+        self._client: Final = client
+        self._wake: Final = wake
+        self._lock: Final = threading.Lock()
+        self._events: dict[Any, Event | None] = {}
+        """None for a key that was removed."""
+        self._known: Final[set[Any]] = set()
+        """The keys that the mirror has."""
+        self._is_listed = self._is_closed = False
+        self._watch: Watch | None = None
+        self._call: Future[Any] = client.submit(source.watch, initial=True, progress=True)
+        self._call.add_done_callback(self._ended)
+        self.is_applied = False
+
+    def take(self) -> dict[Any, Event | None] | None:
+        """Returns the events since the last call, or None while the listing is incomplete."""
+        if self._call.done():
+            if self._watch is not None:
+                raise self._call.exception() or _Cleared
+            self._watch = watch = self._call.result()
+            self._call = self._client.submit(watch.each, self._receive)
+            self._call.add_done_callback(self._ended)
+        with self._lock:
+            if not self._is_listed:
+                return None
+            events, self._events = self._events, {}
+            self._known.update(events)
+            self._known.difference_update(key for key, event in events.items() if event is None)
+        return events
+
+    def _receive(self, event: Event) -> None:
+        if event.kind == "cleared":
+            raise _Cleared
+        with self._lock:
+            had_news = self._is_listed and bool(self._events)
+            was_listed = self._is_listed
+            if event.kind == "progress":
+                self._is_listed = True
+            elif event.kind in ("listed", "put"):
+                self._events[event.key] = event
+            elif event.key in self._known:
+                self._events[event.key] = None
+            else:
+                self._events.pop(event.key, None)
+            is_news = self._is_listed and not had_news and (bool(self._events) or not was_listed)
+        if is_news:
+            self._wake()
+
+    def _ended(self, call: Future[Any]) -> None:
+        if not self._is_closed:
+            self._wake()
+
+    def close(self) -> None:
+        self._is_closed = True
+        self._call.cancel()
+        if self._watch is not None:
+            self._watch.close()

@@ -1,0 +1,24 @@
+"""Checks of the settings that users give to the schedulers and to Django."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from quorate.ops.integrations.clients import CLIENT_OPTIONS
+
+
+def check_options(place: str, options: Mapping[str, Any], own: Iterable[str] = ()) -> None:
+    """Raises ValueError for an option that is neither one of the client nor among ``own``."""
+    known = (*own, *CLIENT_OPTIONS)
+    for name in options:
+        if name not in known:
+            raise ValueError(f"{place} has no option {name!r}; choose from {', '.join(known)}")
+
+
+def check_seconds(place: str, seconds: object) -> float:
+    """Returns a length of time. Raises ValueError unless it is a finite number above 0."""
+    if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
+        raise ValueError(f"{place} is {seconds!r}; give a number of seconds above 0")
+    return float(seconds)
