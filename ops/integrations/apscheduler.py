@@ -1,0 +1,368 @@
+"""The job store for APScheduler 3, which any number of schedulers may share.
+
+APScheduler submits a job first and stores its next run afterwards. If a scheduler dies or freezes in between,
+the job runs twice, whatever lock it held. So this store reverses the order. ``get_due_jobs`` stores the next
+run by compare-and-set, which *claims* the present one, and returns only the jobs that it has claimed.
+
+Each job is an entry of a map, with these fields:
+
+    job      the pickled state; None for a job that has had its last run
+    next     its next run, so that a scheduler unpickles only the jobs that are due; None if it is paused
+    last     the last run that was claimed
+    claim    the id of that claim, by which a scheduler recognizes it after a lost answer
+"""
+
+from __future__ import annotations
+
+import heapq
+import pickle
+import threading
+import time
+from concurrent.futures import Future, wait
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+from uuid import uuid4
+
+from apscheduler.job import Job
+from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
+from apscheduler.schedulers.base import STATE_STOPPED
+
+from quorate import Entry, Event, QuorateError
+from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.mirror import Mirror
+from quorate.ops.integrations.settings import check_options, check_seconds
+
+FINISHED_S: Final = 3600.0
+"""For how long the map remembers the last run of a job that has finished."""
+CLAIM_WAIT_S: Final = 0.1
+"""For how long a scheduler waits for its claims. A later answer wakes it again."""
+RETRY: Final = timedelta(seconds=1)
+RELOAD: Final = timedelta(seconds=10)
+"""Between attempts to load a due job that this program could not load."""
+_NEVER: Final = datetime.max.replace(tzinfo=UTC)
+
+
+class _ClaimedJob(Job):
+    """A job that runs exactly the times that were claimed. The scheduler would work them out again, with a
+    later clock and another jitter, and could include a run that another scheduler claims."""
+
+    __slots__ = ("is_submitted", "run_times")
+    is_submitted: bool
+    run_times: list[datetime]
+
+    def _get_run_times(self, now: datetime) -> list[datetime]:
+        self.is_submitted = True
+        return self.run_times
+
+
+@dataclass
+class _Claim:
+    """The attempt to get the due runs of a job for this scheduler."""
+
+    job: _ClaimedJob
+    before: Event
+    after: dict[str, Any]
+    call: Future[Any]
+    """The compare-and-set; or, if the outcome of that is unknown, a read of the entry."""
+    ask_at: datetime | None = None
+    """When to read the entry, after a call that failed."""
+    is_won: bool = False
+
+
+@dataclass(frozen=True)
+class _Unloadable:
+    """The last failure to load a job."""
+
+    record: Any
+    error: str
+    retry_at: datetime
+
+
+class JobStore(BaseJobStore):
+    """Keeps jobs in a cluster: ``scheduler.add_jobstore("quorate", url="quorate://n1:7400,n2:7400/shop")``.
+
+    Each run goes to one scheduler, and never to a second one. The run is lost if that scheduler dies before
+    it has finished. A change by any program wakes all schedulers. A scheduler leaves a job to the others if
+    it cannot load the job or lacks its executor. ``max_instances`` counts for each scheduler by itself. Jobs
+    are pickled, so a program that may write to the map can run code in the schedulers.
+
+    - ``url``: default: the environment variable ``QUORATE_URL``.
+    - ``map``: the name of the map with the jobs.
+    - ``timeout``: seconds after which calls such as ``add_job`` raise TimeoutError while the cluster is down.
+      The scheduler itself keeps running, and goes on when the cluster is back.
+    - ``options``: arguments of ``quorate.blocking.connect``.
+    """
+
+    def __init__(
+        self, url: str | None = None, *, map: str = "apscheduler jobs", timeout: float = 30.0,
+        pickle_protocol: int = pickle.HIGHEST_PROTOCOL, **options: Any,
+    ) -> None:  # fmt: skip
+        super().__init__()
+        check_options("the job store", options, ("url", "map", "timeout", "pickle_protocol"))
+        if pickle_protocol not in range(-1, pickle.HIGHEST_PROTOCOL + 1):
+            raise ValueError(f"pickle_protocol is {pickle_protocol!r}; give 0 to {pickle.HIGHEST_PROTOCOL}")
+        self.pickle_protocol = pickle_protocol
+        self._timeout: Final = check_seconds("the job store's timeout", timeout)
+        self._client: Final = shared_client(url, options)
+        self._jobs: Final = self._client.map(map, pinned=True)
+        self._woken: Final = threading.Event()
+        self._mirror: Final = Mirror(self._client, self._jobs, self._wake)
+        self._due_at: Final[dict[str, datetime]] = {}
+        self._heap: list[tuple[datetime, str]] = []
+        """The items of ``_due_at``, and outdated ones."""
+        self._claims: Final[dict[str, _Claim]] = {}
+        self._unloadable: Final[dict[str, _Unloadable]] = {}
+
+    # --- Calls of programs ----------------------------------------------------------------------------
+
+    def lookup_job(self, job_id: str) -> Any:
+        """Returns the job, or None. Raises the error if this program cannot load it."""
+        entry = self._entry(job_id)
+        return None if entry is None else self._load(Job, entry.value)
+
+    def get_all_jobs(self) -> list[Any]:
+        """Returns the jobs that this program can load, by their next runs. Paused jobs come last."""
+        found = self._jobs.items(timeout=self._timeout)
+        jobs = []
+        for job_id, record in found:
+            try:
+                if not _is_finished(record):
+                    jobs.append(self._load(Job, record))
+            except Exception as error:
+                self._leave(str(job_id), record, error)
+        return sorted(jobs, key=lambda job: (_utc(job.next_run_time) or _NEVER, job.id))
+
+    def add_job(self, job: Any) -> None:
+        """Adds a job. Raises ConflictingIdError if the id is taken."""
+        while not self._jobs.put_if_absent(job.id, self._record(job), timeout=self._timeout):
+            entry = self._jobs.entry(job.id, timeout=self._timeout)
+            if entry is not None and not _is_finished(entry.value):
+                raise ConflictingIdError(job.id)
+            if entry is not None and self._replace(job, entry):
+                return
+
+    def update_job(self, job: Any) -> None:
+        """Replaces a job. Runs up to the last one that a scheduler has claimed are not run again."""
+        if isinstance(job, _ClaimedJob):
+            self._drop(job.id)  # The claim has stored the next run.
+            return
+        while (entry := self._entry(job.id)) is not None:
+            if self._replace(job, entry):
+                return
+        raise JobLookupError(job.id)
+
+    def remove_job(self, job_id: str) -> None:
+        """Removes a job. Raises JobLookupError if there is none."""
+        claim = self._claims.get(job_id)
+        if claim is not None and claim.job.is_submitted and _is_finished(claim.after):
+            self._drop(job_id)  # The scheduler has submitted the last run. The claim has removed the job.
+            return
+        while (entry := self._entry(job_id)) is not None:
+            if self._jobs.remove(job_id, revision=entry.revision, timeout=self._timeout):
+                return
+        raise JobLookupError(job_id)
+
+    def remove_all_jobs(self) -> None:
+        """Removes all jobs, also those that this program cannot load."""
+        self._jobs.clear(timeout=self._timeout)
+
+    def _entry(self, job_id: str) -> Entry | None:
+        entry = self._jobs.entry(job_id, timeout=self._timeout)
+        return None if entry is None or _is_finished(entry.value) else entry
+
+    def _replace(self, job: Any, entry: Entry) -> bool:
+        """Stores a job in the place of an entry. The caller may have read the job, or worked out its next
+        run, just before another scheduler claimed that run."""
+        stored: dict[str, Any] = entry.value if isinstance(entry.value, dict) else {}
+        last, record = stored.get("last"), self._record(job)
+        if last is not None and record["next"] is not None and record["next"] <= last:
+            self._logger.info("The run of job %r at %s is already taken", job.id, job.next_run_time)
+            following = job.trigger.get_next_fire_time(last, max(last, datetime.now(UTC)))
+            record = self._advanced(job, following)
+        record.update(last=last, claim=stored.get("claim"))
+        ttl = _ttl(record)
+        return self._jobs.replace(job.id, record, revision=entry.revision, ttl=ttl, timeout=self._timeout)
+
+    def _record(self, job: Any, **changes: Any) -> dict[str, Any]:
+        state = {**job.__getstate__(), **changes}
+        return {"job": pickle.dumps(state, self.pickle_protocol), "next": _utc(state["next_run_time"])}
+
+    def _advanced(self, job: Any, following: datetime | None) -> dict[str, Any]:
+        if following is None:
+            return {"job": None, "next": None}
+        return self._record(job, next_run_time=following)
+
+    def _load(self, kind: Any, record: Any) -> Any:
+        job = kind.__new__(kind)
+        job.__setstate__(pickle.loads(record["job"]))
+        job._scheduler, job._jobstore_alias = self._scheduler, self._alias
+        return job
+
+    def _leave(self, job_id: str, record: Any, error: Exception) -> None:
+        """Leaves a job alone for a while, or until it changes. Logs each error once."""
+        former = self._unloadable.get(job_id)
+        self._unloadable[job_id] = _Unloadable(record, repr(error), datetime.now(UTC) + RELOAD)
+        if former is None or former.error != repr(error):
+            self._logger.warning("Cannot load job %r, and leaves it to other schedulers: %r", job_id, error)
+
+    # --- Calls of the scheduler's loop ----------------------------------------------------------------
+
+    def get_due_jobs(self, now: datetime) -> list[Any]:
+        """Claims the runs that are due, and returns the jobs of those that this scheduler has got."""
+        for job_id in [job_id for job_id, claim in self._claims.items() if claim.job.is_submitted]:
+            self._drop(job_id)
+        self._read_changes()
+        due_ids, calls = [], []
+        while (first := self._first()) is not None and first[0] <= now:
+            del self._due_at[first[1]]
+            due_ids.append(first[1])
+        for job_id in due_ids:
+            if job_id not in self._claims and (claim := self._claim(job_id, now)) is not None:
+                self._claims[job_id] = claim
+                calls.append(claim.call)
+        for late in wait(calls, self._timeout if self._scheduler is None else CLAIM_WAIT_S).not_done:
+            late.add_done_callback(self._wake)
+        for job_id, claim in list(self._claims.items()):
+            self._settle(job_id, claim, now)
+        if self._scheduler is not None and self._scheduler.state == STATE_STOPPED:
+            return []  # Its shutdown waits for this call, and then gives the runs back.
+        won = [claim.job for claim in self._claims.values() if claim.is_won]
+        due = [job for job in won if _utc(job.next_run_time) <= now]
+        return sorted(due, key=lambda job: (_utc(job.next_run_time), job.id))
+
+    def get_next_run_time(self) -> datetime | None:
+        """Returns when the scheduler has to look again. An error here would end the scheduler's thread, so it
+        does not call the cluster."""
+        if self._scheduler is None:
+            self._read_changes()
+        times = [claim.ask_at for claim in self._claims.values() if claim.ask_at is not None]
+        times += [claim.job.next_run_time for claim in self._claims.values() if claim.is_won]
+        if (first := self._first()) is not None:
+            times.append(first[0])
+        return min(times, default=None)
+
+    def shutdown(self) -> None:
+        """Ends the watch, and gives back the runs that were claimed and not submitted."""
+        self._mirror.close()
+        unused = [claim for claim in self._claims.values() if not claim.job.is_submitted]
+        self._claims.clear()
+        end = time.monotonic() + self._timeout
+        for claim in unused:
+            wait([claim.call], max(0.0, end - time.monotonic()))
+            try:
+                left = max(0.0, end - time.monotonic())
+                self._jobs.compare_and_set(claim.job.id, claim.after, claim.before.value, timeout=left)
+            except (QuorateError, TimeoutError) as error:
+                claim.call.cancel()
+                self._report_lost(claim, repr(error))
+
+    def _wake(self, *_: object) -> None:
+        if self._scheduler is None:
+            self._woken.set()
+        elif self._scheduler.state != STATE_STOPPED:
+            self._scheduler.wakeup()
+
+    def _read_changes(self) -> None:
+        for job_id in self._mirror.update() if self._scheduler is not None else self._list():
+            self._schedule(job_id)
+        if len(self._heap) > 2 * len(self._due_at) + 100:
+            self._heap = sorted((at, job_id) for job_id, at in self._due_at.items())
+
+    def _list(self) -> set[Any]:
+        """Reads all jobs. A caller that is no scheduler cannot be woken when a change arrives later."""
+        self._mirror.close()
+        while True:
+            self._woken.clear()
+            changed = self._mirror.update()
+            if self._mirror.is_listed:
+                return changed
+            if not self._woken.wait(self._timeout):
+                raise TimeoutError(f"the cluster did not list the jobs within {self._timeout} s")
+
+    def _schedule(self, job_id: str) -> None:
+        """Sets when to claim a job, by its entry in the mirror."""
+        stored = self._mirror.entries.get(job_id)
+        record: dict[str, Any] = stored.value if stored and isinstance(stored.value, dict) else {}
+        if isinstance(at := record.get("next"), datetime) and isinstance(job_id, str):
+            if (failure := self._unloadable.get(job_id)) is not None and failure.record == record:
+                at = max(at, failure.retry_at)
+            self._due_at[job_id] = at
+            heapq.heappush(self._heap, (at, job_id))
+        else:
+            self._due_at.pop(job_id, None)
+            self._unloadable.pop(job_id, None)
+
+    def _first(self) -> tuple[datetime, str] | None:
+        while self._heap and self._due_at.get(self._heap[0][1]) != self._heap[0][0]:
+            heapq.heappop(self._heap)
+        return self._heap[0] if self._heap else None
+
+    def _claim(self, job_id: str, now: datetime) -> _Claim | None:
+        """Begins to claim the due runs of a job. Returns None if this program cannot run it."""
+        stored = self._mirror.entries[job_id]
+        try:
+            job = self._load(_ClaimedJob, stored.value)
+            if self._scheduler is not None:
+                self._scheduler._lookup_executor(job.executor)
+            job.run_times, job.is_submitted = Job._get_run_times(job, now), False
+            after = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
+            after.update(last=_utc(job.run_times[-1]), claim=uuid4().hex)
+        except Exception as error:
+            self._leave(job_id, stored.value, error)
+            self._schedule(job_id)
+            return None
+        ttl = _ttl(after)
+        call = self._client.submit(self._jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
+        return _Claim(job, stored, after, call)
+
+    def _settle(self, job_id: str, claim: _Claim, now: datetime) -> None:
+        """Takes the answer to a claim, if there is one. Drops the claim if it is lost."""
+        if claim.ask_at is not None and claim.ask_at <= now:
+            claim.call, claim.ask_at = self._client.submit(self._jobs.entry, job_id), None
+            claim.call.add_done_callback(self._wake)
+        if claim.is_won or claim.ask_at is not None or not claim.call.done():
+            return
+        try:
+            answer = claim.call.result()
+        except QuorateError as error:
+            self._logger.warning("Cannot claim the run of job %r, and tries again: %r", job_id, error)
+            claim.ask_at = _utc(now) + RETRY
+            return
+        if isinstance(answer, Entry) and answer.revision != claim.before.revision:
+            stored: dict[str, Any] = answer.value if isinstance(answer.value, dict) else {}
+            answer = stored.get("claim") == claim.after["claim"]
+            if not answer and stored.get("last") != claim.after["last"]:
+                self._report_lost(claim, "the answer to its claim was lost, and the job has changed since")
+        if answer is True:
+            claim.is_won = True
+            return
+        self._drop(job_id)
+        if isinstance(answer, Entry):  # The claim took no effect, so no event will come.
+            self._schedule(job_id)
+
+    def _drop(self, job_id: str) -> None:
+        """Forgets a claim. The job is scheduled again by the change of its entry, which may have arrived."""
+        claim = self._claims.pop(job_id, None)
+        if claim is not None and self._mirror.entries.get(job_id) is not claim.before:
+            self._schedule(job_id)
+
+    def _report_lost(self, claim: _Claim, reason: str) -> None:
+        job = claim.job
+        self._logger.warning("The run of job %r at %s may be lost: %s", job.id, job.next_run_time, reason)
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} (map={self._jobs.name!r})>"
+
+
+def _is_finished(record: object) -> bool:
+    return isinstance(record, dict) and record.get("job", b"") is None
+
+
+def _ttl(record: dict[str, Any]) -> float | None:
+    return FINISHED_S if _is_finished(record) else None
+
+
+def _utc(at: Any) -> Any:
+    """Times in one zone compare by their wall clocks, which repeat an hour each year."""
+    return None if at is None else at.astimezone(UTC)

@@ -1,0 +1,260 @@
+"""The job store for APScheduler, shared by several schedulers on a real cluster."""
+
+from __future__ import annotations
+
+import pickle
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from contextlib import ExitStack
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+import pytest
+from apscheduler.events import EVENT_JOB_EXECUTED, EVENT_JOB_MAX_INSTANCES
+from apscheduler.executors.debug import DebugExecutor
+from apscheduler.jobstores.base import JobLookupError
+from apscheduler.schedulers.background import BackgroundScheduler
+from apscheduler.schedulers.base import BaseScheduler
+
+from quorate import SessionLost
+from quorate.apscheduler import JobStore
+from quorate.ops.integrations.clients import shared_client
+from quorate.testing import Cluster
+from tests.helpers.waiting import wait_until
+
+pytestmark = pytest.mark.cluster
+
+PAST: Final = datetime(2020, 1, 1, tzinfo=UTC)
+CENTURY: Final = {"trigger": "interval", "days": 36_500, "next_run_time": PAST}
+"""A job that recurs, and has one run that is due."""
+ONE_OFF: Final = {"trigger": "date", "run_date": PAST}
+
+
+class Stepped(BaseScheduler):  # type: ignore[misc]
+    """A scheduler that looks for jobs only when a test says so."""
+
+    def wakeup(self) -> None:
+        """The test looks again by itself."""
+
+    def shutdown(self, wait: bool = True) -> None:
+        super().shutdown(wait)
+
+
+class Died(BaseException):
+    """Ends a scheduler in the middle of its loop."""
+
+
+class Shop:
+    """Schedulers with a session each, and the runs that they have executed."""
+
+    def __init__(self, url: str, stack: ExitStack) -> None:
+        self.url, self.stack = url, stack
+        self.runs: list[tuple[str, datetime]] = []
+        self.clients: dict[Any, Any] = {}
+
+    def scheduler(self, kind: Any = BackgroundScheduler, *, paused: bool = False) -> Any:
+        name = f"scheduler {len(self.clients)}"
+        defaults = {"misfire_grace_time": None, "coalesce": False}
+        scheduler = kind(timezone=UTC, job_defaults=defaults, executors={"default": DebugExecutor()})
+        scheduler.add_jobstore("quorate", url=self.url, name=name)
+        scheduler.add_listener(
+            lambda event: self.runs.append((event.job_id, event.scheduled_run_time)), EVENT_JOB_EXECUTED
+        )
+        self.clients[scheduler] = shared_client(self.url, {"name": name})
+        self.stack.callback(self.clients[scheduler].close)
+        self.stack.callback(stop, scheduler)
+        scheduler.start(paused=paused)
+        return scheduler
+
+    def step(self, scheduler: Any, until: Callable[[], object]) -> None:
+        wait_until(lambda: (scheduler._process_jobs(), until())[1], state=lambda: self.runs)
+
+    def catch_up(self, scheduler: Any) -> None:
+        """Steps until a new job has run, and with it all that were due before."""
+        job = scheduler.add_job("builtins:int", **ONE_OFF)
+        self.step(scheduler, lambda: (job.id, PAST) in self.runs and not store(scheduler)._claims)
+        self.runs.remove((job.id, PAST))
+
+
+def store(scheduler: Any) -> Any:
+    return scheduler._lookup_jobstore("default")
+
+
+def stop(scheduler: Any) -> None:
+    if scheduler.running:
+        # APScheduler's loop raises if a shutdown begins while it removes a job that has finished.
+        with scheduler._jobstores_lock:
+            scheduler.pause()
+            scheduler.remove_jobstore("default")
+        scheduler.shutdown()
+
+
+@pytest.fixture
+def shop(quorate_url: str) -> Iterator[Shop]:
+    with ExitStack() as stack:
+        yield Shop(quorate_url, stack)
+
+
+def test_three_schedulers_run_each_run_once_through_the_loss_of_a_node_and_of_sessions(
+    shop: Shop, quorate_cluster: Cluster
+) -> None:
+    schedulers = [shop.scheduler() for _ in range(3)]
+    program = shop.scheduler(paused=True)
+    start = datetime.now(UTC)
+    times = [start + timedelta(seconds=step / 8) for step in range(12)]
+    for number, at in enumerate(times):
+        program.add_job("builtins:int", "date", run_date=at, id=f"once {number}")
+    program.add_job(
+        "builtins:int", "interval", seconds=1 / 8, next_run_time=start, end_date=times[-1], id="often"
+    )
+    wait_until(lambda: len(shop.runs) >= 4)
+    quorate_cluster.nodes[0].kill()
+    wait_until(lambda: not program.get_jobs())
+    for scheduler in schedulers:
+        quorate_cluster.end_session(shop.clients[scheduler])
+    program.add_job("builtins:int", id="after", **ONE_OFF)
+    expected = [("after", PAST), *(("often", at) for at in times)]
+    expected += [(f"once {number}", at) for number, at in enumerate(times)]
+    wait_until(lambda: set(shop.runs) >= set(expected), state=lambda: shop.runs)
+    assert Counter(shop.runs) == Counter(expected)
+
+
+@pytest.mark.parametrize("when", [CENTURY, ONE_OFF], ids=["recurring", "one-off"])
+def test_a_run_is_not_repeated_if_its_scheduler_stops_after_submitting(shop: Shop, when: Any) -> None:
+    first, second = shop.scheduler(Stepped), shop.scheduler(Stepped)
+    first.add_job("builtins:int", id="job", **when)
+
+    def die(*_: object) -> None:
+        raise Died
+
+    store(first).update_job = store(first).remove_job = die
+    with pytest.raises(Died):
+        shop.step(first, lambda: False)
+    shop.catch_up(second)
+    assert shop.runs == [("job", PAST)]
+
+
+def test_a_frozen_scheduler_does_not_undo_what_programs_did_meanwhile(shop: Shop) -> None:
+    frozen, program = shop.scheduler(Stepped), shop.scheduler(Stepped)
+    program.add_job("builtins:int", id="paused", **CENTURY)
+    program.add_job("builtins:int", id="renewed", **ONE_OFF)
+
+    def meanwhile(event: Any) -> None:
+        if event.job_id == "paused":
+            program.pause_job("paused")
+        else:
+            program.add_job("builtins:int", "date", run_date=PAST.replace(year=2200), id="renewed")
+
+    frozen.add_listener(meanwhile, EVENT_JOB_EXECUTED | EVENT_JOB_MAX_INSTANCES)
+    shop.step(frozen, lambda: len(shop.runs) == 2)
+    jobs = [(job.id, job.next_run_time) for job in program.get_jobs()]
+    assert jobs == [("renewed", PAST.replace(year=2200)), ("paused", None)]
+
+
+def test_a_change_of_a_job_that_was_read_before_its_run_does_not_repeat_the_run(shop: Shop) -> None:
+    scheduler, program = shop.scheduler(Stepped), shop.scheduler(Stepped)
+    job = program.add_job("builtins:int", id="job", **CENTURY)
+    shop.step(scheduler, lambda: shop.runs)
+    job._modify(name="renamed")
+    store(program).update_job(job)
+    shop.catch_up(scheduler)
+    assert shop.runs == [("job", PAST)]
+    assert program.get_job("job").name == "renamed"
+
+
+def test_a_one_off_job_that_each_scheduler_adds_at_its_start_runs_once(shop: Shop) -> None:
+    for _ in range(2):
+        scheduler = shop.scheduler(Stepped)
+        scheduler.add_job("builtins:int", id="job", replace_existing=True, **ONE_OFF)
+        shop.catch_up(scheduler)
+    assert shop.runs == [("job", PAST)]
+    assert scheduler.get_job("job") is None
+    with pytest.raises(JobLookupError):
+        scheduler.remove_job("job")
+
+
+@pytest.mark.parametrize("took_effect", [True, False])
+def test_a_run_is_executed_once_if_the_answer_to_its_claim_is_lost(shop: Shop, took_effect: bool) -> None:
+    scheduler = shop.scheduler(Stepped)
+    client = shop.clients[scheduler]
+    submit = client.submit
+
+    def lose_answer(method: Any, *arguments: Any, **options: Any) -> Any:
+        if method.__name__ != "replace":
+            return submit(method, *arguments, **options)
+        del client.submit
+        if took_effect:
+            method(*arguments, **options)
+        lost: Future[bool] = Future()
+        lost.set_exception(SessionLost("the session has ended"))
+        return lost
+
+    client.submit = lose_answer
+    scheduler.add_job("builtins:int", id="job", **ONE_OFF)
+    shop.step(scheduler, lambda: shop.runs)
+    shop.catch_up(scheduler)
+    assert shop.runs == [("job", PAST)]
+
+
+def test_a_scheduler_that_shuts_down_gives_back_the_runs_that_it_has_not_submitted(shop: Shop) -> None:
+    first, second = shop.scheduler(Stepped), shop.scheduler(Stepped)
+    first.add_job("builtins:int", id="job", **ONE_OFF)
+    wait_until(lambda: store(first).get_due_jobs(datetime.now(UTC)))
+    first.shutdown()
+    shop.step(second, lambda: shop.runs)
+    assert shop.runs == [("job", PAST)]
+
+
+def test_a_job_that_one_scheduler_cannot_run_is_left_to_the_others(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    old, new = shop.scheduler(Stepped), shop.scheduler(Stepped)
+    new.add_executor(DebugExecutor(), "special")
+    new.add_job("builtins:int", id="executor", executor="special", **ONE_OFF)
+    new.add_job("colorsys:rgb_to_hls", args=[0, 0, 0], id="function", **ONE_OFF)
+    shop.clients[new].map("apscheduler jobs").put("rubbish", 7)
+    with monkeypatch.context() as patch:
+        patch.delattr("colorsys.rgb_to_hls")
+        shop.catch_up(old)
+        assert [job.id for job in old.get_jobs()] == ["executor"]
+    assert shop.runs == []
+    assert caplog.text.count("Cannot load job 'function'") == 1
+    shop.catch_up(new)
+    assert sorted(shop.runs) == [("executor", PAST), ("function", PAST)]
+
+
+def test_a_scheduler_loads_only_due_jobs_and_lists_the_jobs_once(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    scheduler = shop.scheduler(Stepped)
+    for _ in range(5):
+        scheduler.add_job("builtins:int", "interval", days=1)
+    shop.catch_up(scheduler)
+    loaded, loads, inbox = [], pickle.loads, store(scheduler)._mirror._inbox
+    monkeypatch.setattr(pickle, "loads", lambda data: loaded.append(data) or loads(data))
+    shop.catch_up(scheduler)
+    assert len(loaded) == 1
+    assert store(scheduler)._mirror._inbox is inbox
+
+
+def test_a_sleeping_scheduler_is_woken_after_all_jobs_were_removed(shop: Shop) -> None:
+    shop.scheduler()
+    program = shop.scheduler(paused=True)
+    for count in (1, 2):
+        program.add_job("builtins:int", id="job", **CENTURY)
+        wait_until(lambda count=count: len(shop.runs) == count)  # type: ignore[misc]
+        program.remove_all_jobs()
+
+
+@pytest.mark.parametrize(
+    ("options", "text"),
+    [
+        ({"tablename": "jobs"}, "no option 'tablename'; choose from url, map"),
+        ({"timeout": 0}, "timeout is 0; give a number of seconds above 0"),
+        ({"pickle_protocol": 99}, "pickle_protocol is 99; give 0 to"),
+    ],
+)
+def test_invalid_options_are_refused_with_the_remedy(quorate_url: str, options: Any, text: str) -> None:
+    with pytest.raises(ValueError, match=text):
+        JobStore(quorate_url, **options)
