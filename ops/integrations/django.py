@@ -1,0 +1,155 @@
+"""A cache backend for Django, and a lock for its management commands."""
+
+from __future__ import annotations
+
+import hashlib
+import pickle
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
+from django.core.management.base import BaseCommand, CommandError
+
+from quorate import SessionLost
+from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.settings import check_options, check_seconds
+from quorate.router.blocking.handles import Grant
+
+BUSY: Final = 75
+"""The exit code of a command whose lock is taken: EX_TEMPFAIL."""
+
+
+class Cache(BaseCache):
+    """A cache in a map. ``add``, ``incr`` and ``touch`` are atomic, also through the loss of a node.
+
+    ``LOCATION`` is the URL, by default ``QUORATE_URL`` of the environment. ``OPTIONS`` are the arguments of
+    ``quorate.blocking.connect``, ``call_timeout`` (10 s, then TimeoutError), and ``map``. By default each
+    ``KEY_PREFIX`` has its own map, and ``clear`` empties only that. Entries expire, but are never evicted.
+    """
+
+    def __init__(self, location: str, params: Mapping[str, Any]) -> None:
+        super().__init__(params)
+        options = params.get("OPTIONS", {})
+        check_options("the cache's OPTIONS", options, ("map", "call_timeout"))
+        self._wait: Final = check_seconds("the cache's call_timeout", options.get("call_timeout", 10))
+        name = options.get("map", f"django cache {self.key_prefix}".strip())
+        self._map: Final = shared_client(location or None, options).map(name)
+
+    def _key(self, key: Any, version: int | None) -> str | bytes:
+        text: str = self.make_and_validate_key(key, version)
+        return text if len(text.encode()) <= 1024 else hashlib.sha256(text.encode()).digest()
+
+    def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
+        """Returns the time to live: None for ever, 0 for an entry that expires at once."""
+        seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
+        return None if seconds is None else max(0.0, float(seconds))
+
+    def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
+        stored = self._map.get(self._key(key, version), timeout=self._wait)
+        return default if stored is None else _decode(stored)
+
+    def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
+        wanted: dict[Any, Any] = {self._key(key, version): key for key in keys}
+        return {wanted[key]: _decode(v) for key, v in self._map.get_many(wanted, timeout=self._wait).items()}
+
+    def has_key(self, key: Any, version: int | None = None) -> bool:
+        return self._map.contains(self._key(key, version), timeout=self._wait)
+
+    def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        if (ttl := self.get_backend_timeout(timeout)) == 0:
+            return not self.has_key(key, version)
+        return self._map.put_if_absent(self._key(key, version), _encode(value), ttl=ttl, timeout=self._wait)
+
+    def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
+        if (ttl := self.get_backend_timeout(timeout)) == 0:
+            self.delete(key, version)
+        else:
+            self._map.put(self._key(key, version), _encode(value), ttl=ttl, timeout=self._wait)
+
+    def set_many(
+        self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+    ) -> list[Any]:
+        if (ttl := self.get_backend_timeout(timeout)) == 0:
+            self.delete_many(data, version)
+        else:
+            items: dict[Any, Any] = {self._key(key, version): _encode(value) for key, value in data.items()}
+            self._map.put_many(items, ttl=ttl, timeout=self._wait)
+        return []
+
+    def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        if (ttl := self.get_backend_timeout(timeout)) == 0:
+            return self.delete(key, version)
+        return self._map.set_ttl(self._key(key, version), ttl, timeout=self._wait)
+
+    def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        try:
+            return self._map.increment(self._key(key, version), delta, create=False, timeout=self._wait)
+        except KeyError:
+            raise ValueError(f"Key '{key}' not found; add it before you increment it") from None
+
+    def delete(self, key: Any, version: int | None = None) -> bool:
+        return self._map.remove(self._key(key, version), timeout=self._wait)
+
+    def clear(self) -> None:
+        self._map.clear(timeout=self._wait)
+
+    # Django's own async versions work key by key, and its aincr reads and then writes.
+    async def aincr(self, *args: Any, **kwargs: Any) -> Any:
+        return await sync_to_async(self.incr)(*args, **kwargs)
+
+    async def aget_many(self, *args: Any, **kwargs: Any) -> Any:
+        return await sync_to_async(self.get_many)(*args, **kwargs)
+
+    async def aset_many(self, *args: Any, **kwargs: Any) -> Any:
+        return await sync_to_async(self.set_many)(*args, **kwargs)
+
+
+def _encode(value: Any) -> int | bytes:
+    """Integers stay integers, so that the cluster can add to them."""
+    return value if type(value) is int and -(2**63) <= value < 2**63 else pickle.dumps(value)
+
+
+def _decode(stored: Any) -> Any:
+    return pickle.loads(stored) if isinstance(stored, bytes) else stored
+
+
+class LockedCommand(BaseCommand):
+    """A management command that runs in one process at a time. Derive from it instead of ``BaseCommand``.
+
+    If the command runs elsewhere, it exits with code 75, at once or after ``--lock-wait`` seconds.
+    ``self.grant`` has the fencing ``token``, and ``lost``, which a long command should check. The settings
+    ``QUORATE_URL`` (default: that environment variable) and ``QUORATE_OPTIONS`` say how to connect.
+    """
+
+    lock_name: str | None = None
+    """Default: ``django command NAME``. Commands with the same lock exclude each other."""
+    grant: Grant
+
+    def create_parser(self, *args: Any, **kwargs: Any) -> Any:
+        parser = super().create_parser(*args, **kwargs)
+        text = "Wait this long if the command runs elsewhere. Default: exit at once."
+        parser.add_argument("--lock-wait", type=float, default=0.0, metavar="SECONDS", help=text)
+        return parser
+
+    def execute(self, *args: Any, **options: Any) -> Any:
+        if not (seconds := options.get("lock_wait", 0)) >= 0:
+            raise CommandError(f"--lock-wait is {seconds}; give a number of seconds from 0")
+        check_options("QUORATE_OPTIONS", client_options := getattr(settings, "QUORATE_OPTIONS", {}))
+        client = shared_client(getattr(settings, "QUORATE_URL", None), client_options)
+        lock = client.lock(self.lock_name or f"django command {type(self).__module__.rpartition('.')[2]}")
+        try:
+            grant = lock.try_acquire(timeout=max(seconds, 30))
+        except TimeoutError:
+            raise CommandError(f"no answer for the lock {lock.name!r}; check QUORATE_URL") from None
+        try:
+            self.grant = grant or lock.acquire(timeout=seconds)
+        except TimeoutError:
+            text = f"another process has the lock {lock.name!r}; try later, or wait with --lock-wait"
+            raise CommandError(text, returncode=BUSY) from None
+        try:
+            with self.grant:
+                return super().execute(*args, **options)
+        except SessionLost as error:
+            raise CommandError(f"lost the lock {lock.name!r}; check what the command has done") from error

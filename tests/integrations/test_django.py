@@ -1,0 +1,143 @@
+"""Django's cache and management commands on a real cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+from django.core.cache.backends.base import CacheKeyWarning
+
+import quorate.blocking
+from quorate.django import Cache
+from quorate.ops.integrations.clients import shared_client
+from tests.helpers.waiting import wait_until
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture
+def cache(quorate_url: str) -> Iterator[Cache]:
+    with shared_client(quorate_url, {}):
+        yield Cache(quorate_url, {})
+
+
+def test_values_come_back_as_they_were_set(cache: Cache) -> None:
+    values = {str(at): value for at, value in enumerate([None, True, 0, 2**63, 1.5, b"a", "a", (1, {2})])}
+    assert cache.set_many(values) == []
+    found = cache.get_many([*values, "missing"])
+    assert {key: repr(value) for key, value in found.items()} == {k: repr(v) for k, v in values.items()}
+    assert (cache.get("0", "default"), cache.get("missing", "default")) == (None, "default")
+    assert (cache.delete("0"), cache.delete("0"), "0" in cache, "1" in cache) == (True, False, False, True)
+    assert cache.incr_version("1") == 2
+    assert (cache.get("1"), cache.get("1", version=2)) == (None, True)
+
+
+def test_keys_beyond_the_limit_of_a_map_stay_apart(cache: Cache) -> None:
+    with pytest.warns(CacheKeyWarning):
+        cache.set_many({"k" * 2000 + end: end for end in "ab"})
+        assert cache.get("k" * 2000 + "a") == "a"
+
+
+def test_one_of_many_adds_wins_and_no_increment_is_lost(cache: Cache) -> None:
+    with ThreadPoolExecutor(8) as threads:
+        assert sum(threads.map(lambda _: cache.add("visits", 0), range(8))) == 1
+        assert sorted(threads.map(lambda _: cache.incr("visits"), range(40))) == list(range(1, 41))
+        list(threads.map(lambda _: asyncio.run(cache.adecr("visits", 2)), range(16)))
+    assert cache.get("visits") == 8
+
+
+def test_incr_and_touch_create_no_entry(cache: Cache) -> None:
+    with pytest.raises(ValueError, match="Key 'visits' not found"):
+        cache.incr("visits")
+    assert not cache.touch("visits")
+    assert "visits" not in cache
+
+
+def test_timeouts_have_djangos_meaning(cache: Cache, quorate_client: quorate.blocking.Client) -> None:
+    def ttl() -> float:
+        return quorate_client.map("django cache").ttl(":1:key") or 0
+
+    cache.set("key", 1)
+    assert cache.incr("key") == 2
+    assert 0 < ttl() <= 300
+    assert cache.touch("key", None)
+    assert ttl() == math.inf
+    assert not cache.add("key", 5, 0)
+    assert cache.touch("key", 0.05)
+    wait_until(lambda: cache.add("key", 3, None))
+    cache.set("key", 4, 0)
+    assert cache.add("key", 5, -1)
+    assert "key" not in cache
+
+
+def test_clear_empties_only_its_own_cache(cache: Cache, quorate_url: str) -> None:
+    others = [Cache(quorate_url, {"KEY_PREFIX": "pages"}), Cache(quorate_url, {"OPTIONS": {"map": "users"}})]
+    for one in (cache, *others):
+        one.set("key", 1)
+    cache.clear()
+    assert [one.get("key") for one in (cache, *others)] == [None, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("options", "text"),
+    [({"MAX_ENTRIES": 9}, "no option 'MAX_ENTRIES'; choose from"), ({"call_timeout": "5"}, "is '5'; give")],
+)
+def test_invalid_options_are_refused_with_the_remedy(quorate_url: str, options: Any, text: str) -> None:
+    with pytest.raises(ValueError, match=text):
+        Cache(quorate_url, {"OPTIONS": options})
+
+
+NIGHTLY: Final = """
+import sys
+from django.core.cache import cache
+from quorate.django import LockedCommand
+
+class Command(LockedCommand):
+    def handle(self, **options):
+        print(self.grant.token, cache.get_or_set("first", self.grant.token), flush=True)
+        if sys.stdin.readline() == "lose\\n":
+            from django.conf import settings
+            from quorate.ops.integrations.clients import shared_client
+            shared_client(settings.QUORATE_URL, {}).session.lose()
+"""
+
+
+def test_a_locked_command_runs_in_one_process_at_a_time(
+    quorate_url: str, quorate_client: quorate.blocking.Client, tmp_path: Path
+) -> None:
+    commands = tmp_path / "shop" / "management" / "commands"
+    commands.mkdir(parents=True)
+    (commands / "nightly.py").write_text(NIGHTLY)
+    (tmp_path / "settings.py").write_text(
+        f"INSTALLED_APPS = ['shop']\nQUORATE_URL = {quorate_url!r}\nQUORATE_OPTIONS = {{}}\n"
+        "CACHES = {'default': {'BACKEND': 'quorate.django.Cache', 'LOCATION': QUORATE_URL}}\n"
+    )
+
+    def nightly(*arguments: str) -> subprocess.Popen[str]:
+        pipe, variables = subprocess.PIPE, {**os.environ, "DJANGO_SETTINGS_MODULE": "settings"}
+        command = [sys.executable, "-m", "django", "nightly", *arguments]
+        return subprocess.Popen(
+            command, cwd=tmp_path, env=variables, stdin=pipe, stdout=pipe, stderr=pipe, text=True
+        )
+
+    lock = quorate_client.lock("django command nightly")
+    grant = lock.acquire()
+    with nightly() as refused, nightly("--lock-wait", "600") as patient:
+        try:
+            assert "wait with --lock-wait" in refused.communicate("\n")[1]
+            assert refused.returncode == 75
+            wait_until(lock.waiting)
+        finally:
+            grant.release()
+        output, errors = patient.communicate("lose\n")
+    token, cached = map(int, output.split())
+    assert cached == token > grant.token
+    assert (patient.returncode, "lost the lock 'django command nightly'" in errors) == (1, True)
