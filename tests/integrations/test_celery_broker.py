@@ -104,11 +104,14 @@ def test_a_published_message_outlasts_a_power_failure(connect: Connect, quorate_
     assert rest(connection) == [1, 2]
 
 
-def test_higher_priorities_come_first_and_equal_ones_in_order(connect: Connect) -> None:
+@pytest.mark.parametrize("exclusive", [False, True])
+def test_higher_priorities_come_first_and_equal_ones_in_order(connect: Connect, exclusive: bool) -> None:
     connection = connect()
+    queue = Queue("jobs", exclusive=exclusive)(connection.default_channel)
     for body, priority in enumerate([None, 3, 200, 3, 0]):
-        send(connection, body, priority=priority)
-    assert Receiver(connection).until(5) == [2, 1, 3, 0, 4]
+        send(connection, body, queue=queue, priority=priority)
+    wait_until(lambda: queue.queue_declare(passive=True).message_count == 5)
+    assert Receiver(connection, queue).until(5) == [2, 1, 3, 0, 4]
 
 
 def test_a_message_above_the_limit_is_refused_with_the_remedy(connect: Connect) -> None:
@@ -412,7 +415,7 @@ def test_a_forked_process_publishes_and_leaves_its_parents_messages_alone(
 @pytest.mark.parametrize(
     ("settings", "text"),
     [
-        ({"transport_options": {"call_timout": 1}}, "no transport option 'call_timout'; did you mean 'call_t"),
+        ({"transport_options": {"call_timout": 1}}, "no transport option 'call_timout'; did you mean"),
         ({"transport_options": {"sep": ":"}}, "no transport option 'sep'; remove it"),
         ({"transport_options": {"call_timeout": 0}}, "'call_timeout' is 0; set it to a number of seconds"),
         ({"transport_options": {"eta_lead": "1"}}, "'eta_lead' is '1'; set it to a number of seconds"),

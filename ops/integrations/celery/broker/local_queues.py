@@ -37,7 +37,14 @@ def limit_log(log: Log, timeout: float) -> None:
 
 def log_entry(envelope: Envelope) -> dict[str, Any]:
     """Returns what a publisher appends to an exchange's log."""
-    return {**envelope.value, "ttl": envelope.ttl}
+    return {**envelope.value, "priority": envelope.priority, "ttl": envelope.ttl}
+
+
+def _is_log_entry(value: object) -> bool:
+    match value:
+        case {"key": str(), "priority": int(), "ttl": float() | None}:
+            return True
+    return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +71,7 @@ class LocalDelivery:
 
 
 class LocalQueue:
-    """Messages in the order of their arrival. Callers hold the inbox's lock."""
+    """Messages by priority, and then in the order of their arrival. Callers hold the inbox's lock."""
 
     is_urgent = True
 
@@ -80,37 +87,46 @@ class LocalQueue:
         self._length: Final = LENGTH_MAX if length is None else length
         self._may_overflow = length is not None
         """Whether the user knows that messages are dropped."""
-        self._messages: Final[deque[LocalDelivery]] = deque()
+        self._by_priority: Final[dict[int, deque[LocalDelivery]]] = {}
+        """No deque is empty."""
 
     def __len__(self) -> int:
-        while self._messages and self._messages[0].expires < time.monotonic():
-            self._messages.popleft()
-        return len(self._messages)
+        for priority, messages in list(self._by_priority.items()):
+            while messages and messages[0].expires < time.monotonic():
+                self._pop(priority)
+        return sum(map(len, self._by_priority.values()))
+
+    def _pop(self, priority: int) -> LocalDelivery:
+        messages = self._by_priority[priority]
+        if len(messages) == 1:
+            del self._by_priority[priority]
+        return messages.popleft()
 
     def put(self, entry: dict[str, Any]) -> None:
         """Adds an entry of a log."""
-        ttl = shorter(self._ttl, entry.get("ttl"))
-        self._messages.append(LocalDelivery(self, entry, math.inf if ttl is None else time.monotonic() + ttl))
+        ttl = shorter(self._ttl, entry["ttl"])
+        delivery = LocalDelivery(self, entry, math.inf if ttl is None else time.monotonic() + ttl)
+        self._by_priority.setdefault(entry["priority"], deque()).append(delivery)
         if len(self) > self._length:
-            self._messages.popleft()
+            self._pop(min(self._by_priority))
             if not self._may_overflow:
                 self._may_overflow = True
                 logger.warning("the queue %r has %d messages and drops its oldest", self.name, self._length)
         self._inbox.wake()
 
     def put_back(self, delivery: LocalDelivery) -> None:
-        """Makes a message the next one."""
-        self._messages.appendleft(delivery)
+        """Makes a message the next one of its priority."""
+        self._by_priority.setdefault(delivery.value["priority"], deque()).appendleft(delivery)
         self._inbox.wake()
 
     def pop(self) -> LocalDelivery:
         """Returns the next message."""
-        return self._messages.popleft()
+        return self._pop(max(self._by_priority))
 
     def clear(self) -> int:
         """Removes all messages and returns their number."""
         count = len(self)
-        self._messages.clear()
+        self._by_priority.clear()
         return count
 
     def allow(self, room: int | None) -> None:
@@ -161,7 +177,7 @@ class LocalQueues:
         entry: Any = event.value
         if event.kind != "put":
             return
-        if not isinstance(entry, dict) or not isinstance(entry.get("key"), str):
+        if not _is_log_entry(entry):
             logger.error("entry %s of the exchange %r is not a kombu message", event.key, exchange)
             return
         with self._inbox.changed:
