@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -166,6 +168,20 @@ def test_only_requeued_and_unacknowledged_messages_come_again(connect: Connect) 
     assert all(message.delivery_info["redelivered"] for message in again)
     with pytest.raises(first.connection_errors, match="the channel is closed"):
         left.ack()
+
+
+def test_a_program_that_exits_without_closing_has_acknowledged(
+    connect: Connect, quorate_url: str, jobs: Any
+) -> None:
+    send(connect(), *range(3))
+    program = f"""
+import kombu, quorate.celery
+queue = kombu.Queue("jobs")(kombu.Connection({quorate_url!r}, connect_timeout={PATIENCE}))
+for message in [queue.get() for _ in range(3)]:
+    message.ack()
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+    assert jobs.stats().completed == 3
 
 
 def test_one_acknowledgement_can_cover_all_earlier_messages(connect: Connect) -> None:
@@ -350,7 +366,7 @@ def test_a_lost_session_requeues_messages_and_tells_their_consumer(
     quorate_cluster.end_session(connection.connection.cluster)
     with pytest.raises(BrokerUnavailable, match="its 1 unacknowledged messages return"):
         connection.drain_events(timeout=PATIENCE)
-    again = Receiver(connect(name="loser"))
+    again = Receiver(connection.ensure_connection())
     assert again.until(1) == [1]
     assert again.messages[0].delivery_info["redelivered"]
 

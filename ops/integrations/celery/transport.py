@@ -93,8 +93,8 @@ class Transport(base.Transport):
         return Connection(self.client, self._cluster, self._options)
 
     def verify_connection(self, connection: Connection) -> bool:
-        """Returns False in a forked process, so that kombu opens another connection."""
-        return not connection.is_forked
+        """Returns False after a connection error and in a forked process: kombu then opens another."""
+        return not connection.is_closed and not connection.is_forked
 
     def close_connection(self, connection: Connection) -> None:
         """Requeues the unacknowledged messages. The process's client stays open."""

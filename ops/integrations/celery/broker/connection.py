@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import time
 from concurrent.futures import Future
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakSet
 
-from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
 from quorate.ops.integrations.celery.broker.options import Options
@@ -18,6 +20,8 @@ from quorate.router.blocking.handles import Client
 
 if TYPE_CHECKING:
     from quorate.ops.integrations.celery.broker.channel import Channel
+
+_connections: Final[WeakSet[Connection]] = WeakSet()
 
 
 class Connection:
@@ -37,6 +41,8 @@ class Connection:
         self.channels: Final[list[Channel]] = []
         self._process: Final = os.getpid()
         self._session_watch: Future[None] | None = None
+        self.is_closed = False
+        _connections.add(self)
 
     @property
     def is_forked(self) -> bool:
@@ -71,16 +77,27 @@ class Connection:
         """Delivers at least one message. Raises TimeoutError after ``timeout`` seconds."""
         self.require_own_process()
         end = None if timeout is None else time.monotonic() + timeout
-        while not self.inbox.drain(None if end is None else max(0.0, end - time.monotonic())):
-            if end is not None and time.monotonic() >= end:
-                raise TimeoutError("timed out")
+        try:
+            while not self.inbox.drain(None if end is None else max(0.0, end - time.monotonic())):
+                if end is not None and time.monotonic() >= end:
+                    raise TimeoutError("timed out")
+        except Exception as error:
+            if error is self.inbox.failure:
+                # Not earlier: kombu replaces a closed connection silently, and without its consumers.
+                self._end()
+            raise
 
     def close(self) -> None:
         """Closes the channels, and waits until the cluster has their acknowledgements."""
         if self.is_forked:
             self.inbox.detach(is_forked=True)
-            return
+        else:
+            self._end()
+            self.outcomes.flush(self.options.call_timeout)
+
+    def _end(self) -> None:
         with self.inbox.changed:
+            self.is_closed = True
             for channel in list(self.channels):
                 channel.end()
             if self._session_watch is not None:
@@ -89,4 +106,14 @@ class Connection:
             self.topology.close()
             self.inbox.detach()
             self.inbox.fail(BrokerUnavailable("the connection is closed"))
-        self.outcomes.flush(self.options.call_timeout)
+
+
+@atexit.register  # After the client's own function, so it runs before the sessions end.
+def _flush_at_exit() -> None:
+    """Sends the last acknowledgements of a program that does not close its connections."""
+    for connection in list(_connections):
+        if not connection.is_forked and not connection.is_closed:
+            try:
+                connection.outcomes.flush(connection.options.call_timeout)
+            except BrokerUnavailable as error:
+                logger.warning("%s", error)

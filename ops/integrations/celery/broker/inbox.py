@@ -29,7 +29,7 @@ class Inbox:
         """Its lock guards all consumers, local queues and unacknowledged messages of the connection. The
         client's thread takes it, so its holder must never wait for the cluster."""
         self.sources: Final[list[Source]] = []
-        self._failure: BaseException | None = None
+        self.failure: BaseException | None = None
         self._hub: Any = None
         self._sockets: tuple[socket.socket, socket.socket] | None = None
         """For an event loop: the first is readable while there may be something to deliver."""
@@ -46,12 +46,12 @@ class Inbox:
     def fail(self, error: BaseException) -> None:
         """Makes all further attempts to receive raise ``error``."""
         with self.changed:
-            self._failure = self._failure or error
+            self.failure = self.failure or error
             self.wake()
 
     def _backlog(self) -> int:
-        if self._failure is not None:
-            raise self._failure
+        if self.failure is not None:
+            raise self.failure
         return sum(source.backlog() for source in self.sources)
 
     def _deliver_one(self) -> bool:
