@@ -194,12 +194,19 @@ class Tasks(Target):
     def __init__(self, stage: Stage) -> None:
         super().__init__(stage)
         mine = stage.client.work_queue(stage.name + " work")
-        self.calls = {"take a task": mine.take, "next task": self._next}
+        self.calls = {
+            "take a task": mine.take, "next task": self._next, "try to take a task": mine.try_take,
+            "take tasks": partial(mine.take_many, TASKS - 1),
+        }  # fmt: skip
         self._work: Final = mine.work(TASKS)
         self._tasks: Final = stage.other.work_queue(stage.name + " work")
 
     async def _next(self) -> Task:
         return await anext(self._work)
+
+    async def undo(self, result: Task | list[Task] | None) -> None:
+        for task in result if isinstance(result, list) else [result]:
+            await super().undo(task)
 
     def works(self) -> Sequence[Call]:
         return (partial(self._tasks.submit_many, range(TASKS)),)

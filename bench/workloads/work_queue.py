@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from quorate.bench.workloads.histories import HistoryViolation, attempt
@@ -98,35 +99,47 @@ class WorkQueueWorkload(Workload):
 
     async def _end(self, task: Task, runtime: Runtime) -> None:
         """Finishes a task in one of the ways in which workers do."""
-        known = self._tasks[task.id]
-        if known.holder is not None and known.holder[1] is task:
-            known.holder = None
+        self._stop_holding(task)
         dice = runtime.random.randrange(8)
         if dice == 0:
             await attempt(runtime, None, lambda: task.fail(retry_in=runtime.random.choice((0, 0.2, 1))))
         elif dice == 1:
             await attempt(runtime, None, task.release)
         else:
-            await self._complete(task, known)
 
-    async def _complete(self, task: Task, known: _Known) -> None:
-        was_held = task.state in HELD
-        self._unsure.add(task.id)  # Until the answer is there, and for good if its worker dies.
+            async def complete() -> list[bool]:
+                return [await task.complete()]
+
+            await self._complete([task], complete)
+
+    async def _complete(self, tasks: list[Task], call: Callable[[], Awaitable[list[bool]]]) -> None:
+        """Makes a call that completes these tasks, and judges what it returns for each."""
+        were_held = [task.state in HELD for task in tasks]
+        for task in tasks:
+            self._stop_holding(task)
+            self._unsure.add(task.id)  # Until the answer is there, and for good if its worker dies.
         try:
-            is_done = await task.complete()
+            completed = await call()
         except QuorateError as error:
             if error.retry is Retry.NEVER:
                 raise HistoryViolation(f"{self.name}: {type(error).__name__}: {error}") from error
             return
-        if is_done:
-            if known.token > task.token or known.done:
-                raise HistoryViolation(
-                    f"{self.name}: task {task.id} is completed under the old token {task.token}"
-                )
-            known.done = True
-            self.completed += 1
-        elif not was_held or task.state in HELD:  # Otherwise the answer may have been lost with the lease.
-            self._unsure.discard(task.id)
+        for task, was_held, is_done in zip(tasks, were_held, completed, strict=True):
+            known = self._tasks[task.id]
+            if is_done:
+                if known.token > task.token or known.done:
+                    raise HistoryViolation(
+                        f"{self.name}: task {task.id} is completed under the old token {task.token}"
+                    )
+                known.done = True
+                self.completed += 1
+            elif not was_held or task.state in HELD:  # Otherwise the answer may be lost with the lease.
+                self._unsure.discard(task.id)
+
+    def _stop_holding(self, task: Task) -> None:
+        known = self._tasks[task.id]
+        if known.holder is not None and known.holder[1] is task:
+            known.holder = None
 
     def _given(self, client: Openers, task: Task, *, is_limited: bool = False) -> None:
         known = self._tasks.setdefault(task.id, _Known())
@@ -140,3 +153,41 @@ class WorkQueueWorkload(Workload):
             raise HistoryViolation(f"{self.name}: task {task.id} has token {task.token} after {known.token}")
         known.token = task.token
         known.holder = None if is_limited else (client, task)
+
+
+class ManyTasksWorkload(WorkQueueWorkload):
+    """The same promises for workers that take and complete several tasks in one call, under limits that
+    change. No task is lost through a time to live that outlasts the run."""
+
+    NAME = "many_tasks"
+    IS_RECORDED = False
+
+    def __init__(self, name: str = "many tasks") -> None:
+        super().__init__(name)
+
+    async def call(self, client: Openers, runtime: Runtime) -> None:
+        queue, random = client.work_queue(self.name), runtime.random
+        dice, limit_ms = random.randrange(10), random.choice(LIMITS_MS)
+        if dice == 0:
+            rate, running = random.choice((None, 3, 200)), random.choice((None, 0, 2, 10))
+            await attempt(runtime, limit_ms, lambda: queue.set_limits(rate=rate, running=running))
+        elif dice < 4:
+            values = range(random.choice((1, 3, 8)))
+            for id in await attempt(runtime, limit_ms, lambda: queue.submit_many(values, ttl=86_400)) or ():
+                self._tasks.setdefault(id, _Known())
+        else:
+            await self._work_on_many(client, runtime)
+
+    async def finish(self, client: Openers, runtime: Runtime) -> None:
+        await client.work_queue(self.name).set_limits()
+        await super().finish(client, runtime)
+
+    async def _work_on_many(self, client: Openers, runtime: Runtime) -> None:
+        queue, random = client.work_queue(self.name), runtime.random
+        tasks = await attempt(runtime, random.choice((5, 300, 2000)), lambda: queue.take_many(5)) or []
+        for task in tasks:
+            self._given(client, task)
+        await runtime.sleep_ms(random.choice((0, 5, 400)))
+        if tasks and random.randrange(4) == 0:
+            await self._end(tasks.pop(), runtime)
+        await self._complete(tasks, lambda: queue.complete_many(tasks))

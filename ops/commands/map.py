@@ -187,6 +187,38 @@ async def increment(entries: Map, key: KeyArgument, number: Whole = 1, /) -> Ans
     return Answer({"key": key, "value": value}, str(value))
 
 
+@commands.create
+async def add_once(entries: Map, key: KeyArgument, member: str, /, *, ttl: Seconds | None = None) -> Answer:
+    """Count a member in the integer of a key, unless it was counted before, and print the count.
+
+    Parameters
+    ----------
+    key
+        The key.
+    member
+        A text, such as the name of a part of a job.
+    ttl
+        If the member is new, the key expires after this long.
+    """
+    added = await entries.add_once(key, member, ttl=ttl)
+    return Answer({"key": key, "count": added.count, "is_new": added.is_new}, str(added.count))
+
+
+@commands.wait
+async def wait_for(entries: Map, key: KeyArgument, /) -> Answer:
+    """Wait until a key exists, and print its value.
+
+    The wait has no time limit unless --timeout sets one.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    value = (await entries.wait_for([key]))[key]
+    return Answer({"key": key, "value": value}, show(value))
+
+
 @commands.query
 async def items(entries: Map, /, *, limit: Positive | None = None) -> Rows:
     """List all entries.

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from quorate.ops.arguments import KeyArgument, Seconds, ValueArgument
 from quorate.ops.commands.following import declare_watch
-from quorate.ops.commands.map import get, increment, pop, put, remove, set_ttl, ttl
+from quorate.ops.commands.map import add_once, get, increment, pop, put, remove, set_ttl, ttl, wait_for
 from quorate.ops.commands.sorting import TOGETHER, declare_order
 from quorate.ops.commands.typed import Commands, declare_contents
 from quorate.ops.output import Answer, Row
@@ -28,6 +28,8 @@ commands.create(increment)
 commands.change(pop)
 commands.change(set_ttl)
 commands.query(ttl)
+commands.create(add_once)
+commands.wait(wait_for)
 
 
 @commands.create

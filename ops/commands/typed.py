@@ -320,18 +320,24 @@ def _documented(doc: str, helps: list[tuple[str, str]]) -> str:
     return text + "".join(f"\n{name}\n    {help}" for name, help in helps if help)
 
 
-def declare_contents(commands: Commands[Any], things: str) -> None:
-    """Adds the commands ``size`` and ``clear`` to a type that holds many ``things``, such as "entries"."""
+def declare_size(commands: Commands[Any], things: str) -> None:
+    """Adds the command ``size`` to a type that holds many ``things``, such as "entries"."""
 
     async def size(handle: Any) -> Answer:
         count = await handle.size()
         return Answer({"name": handle.name, "size": count}, str(count))
 
+    size.__doc__ = f"Print the number of {things}."
+    commands.query(size)
+
+
+def declare_contents(commands: Commands[Any], things: str) -> None:
+    """Like :func:`declare_size`, and adds the command ``clear``."""
+
     async def clear(handle: Any) -> Answer:
         await handle.clear()
         return Answer({"name": handle.name, "cleared": True})
 
-    size.__doc__ = f"Print the number of {things}."
     clear.__doc__ = f"Remove all {things}."
-    commands.query(size)
+    declare_size(commands, things)
     commands.change(clear)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import asdict
 from typing import Any, Final
 
 from quorate.ops.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
 from quorate.ops.commands.following import declare_watch
-from quorate.ops.commands.typed import Commands, Option, declare_contents
+from quorate.ops.commands.typed import Commands, Option, declare_size
 from quorate.ops.common import DEFAULTS, Common, checked_name
 from quorate.ops.exits import Failure, UsageError
 from quorate.ops.jobs.child import GRACE_S
@@ -31,8 +32,9 @@ app: Final = commands.app
 
 @commands.create
 async def submit(
-    queue: WorkQueue, value: ValueArgument, /, *more: ValueArgument, priority: Whole = 0, delay: Seconds = 0.0
-) -> Answer:
+    queue: WorkQueue, value: ValueArgument, /, *more: ValueArgument, priority: Whole = 0,
+    delay: Seconds = 0.0, ttl: Seconds | None = None,
+) -> Answer:  # fmt: skip
     """Add tasks, and print the id of the first one; the ids of the others follow it.
 
     Parameters
@@ -45,8 +47,10 @@ async def submit(
         Workers get tasks with a higher priority first.
     delay
         Workers get the tasks after this time.
+    ttl
+        Remove the tasks if they still wait for a worker after this time.
     """
-    ids = await queue.submit_many([value, *more], priority=priority, delay=delay)
+    ids = await queue.submit_many([value, *more], priority=priority, delay=delay, ttl=ttl)
     return Answer({"name": queue.name, "id": ids[0], "submitted": len(ids)}, str(ids[0]))
 
 
@@ -120,9 +124,7 @@ def _environment(task: Task) -> dict[str, str]:
 @commands.query
 async def stats(queue: WorkQueue) -> Answer:
     """Print the numbers of tasks by state, and of waiting workers."""
-    found = await queue.stats()
-    record = {name: getattr(found, name) for name in type(found).__dataclass_fields__}
-    return Answer({"name": queue.name, **record}, parts=True)
+    return Answer({"name": queue.name, **asdict(await queue.stats())}, parts=True)
 
 
 @commands.query
@@ -173,5 +175,48 @@ async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
     return Answer({"name": queue.name, "id": id, "removed": True}) if await queue.remove(id) else None
 
 
-declare_contents(commands, "tasks")
+@commands.change
+async def clear(queue: WorkQueue, /, *, waiting_only: Flag = False) -> Answer:
+    """Remove all tasks.
+
+    Parameters
+    ----------
+    waiting_only
+        Leave dead letters and the tasks that workers have, and print the number of the others.
+    """
+    removed = await queue.clear(waiting_only=waiting_only)
+    if removed is None:
+        return Answer({"name": queue.name, "cleared": True})
+    return Answer({"name": queue.name, "removed": removed}, str(removed))
+
+
+@commands.create
+async def set_limits(
+    queue: WorkQueue, /, *, rate: Positive | None = None, per: Seconds = 1.0, burst: Positive | None = None,
+    running: Whole | None = None,
+) -> Answer:  # fmt: skip
+    """Limit what all workers together get. A limit that is left out is removed.
+
+    Parameters
+    ----------
+    rate
+        This many tasks start in the time of --per, at even intervals.
+    per
+        The time to which --rate refers.
+    burst
+        This many tasks may start together after a pause.
+    running
+        Workers have at most this many tasks at once; 0 pauses the queue.
+    """
+    await queue.set_limits(rate=rate, per=per, burst=burst, running=running)
+    return Answer({"name": queue.name, "rate": rate, "per": per, "burst": burst, "running": running})
+
+
+@commands.query
+async def limits(queue: WorkQueue) -> Answer:
+    """Print the limits on the rate of tasks, and on how many run at once."""
+    return Answer({"name": queue.name, **asdict(await queue.limits())}, parts=True)
+
+
+declare_size(commands, "tasks")
 declare_watch(commands)

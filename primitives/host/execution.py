@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.primitives.arguments import BAD_ARGS, bad_op
+from quorate.primitives.arguments import BAD_ARGS
 from quorate.primitives.errors import Code
 from quorate.primitives.host.comparing import Comparing
 from quorate.primitives.host.context import WAITER, HostContext
@@ -24,6 +24,8 @@ from quorate.primitives.records import ANSWER_HEADER, encode_answer
 FAILED: Final = object()
 """Stands for the result of a method that failed."""
 FAILED_TEXT: Final = b"the machine failed"
+_NO_OPERATION: Final = 255
+"""No state machine has a command of this number."""
 _ROWS_TEXT: Final = b"the command touches too many rows; none has changed"
 CLOSING_TEXT: Final = (
     b"the session is being ended, so nothing more is granted to it;"
@@ -99,7 +101,9 @@ class Execution:
         operation = machine.OPERATIONS.commands.get(op)
         if operation is None or operation.level_of(args) <= self.context.level:
             return None
-        return bad_op(machine.NAME) if operation.level > self.context.level else BAD_ARGS
+        if operation.level <= self.context.level:
+            return BAD_ARGS
+        return machine.apply(self.context, _NO_OPERATION, [], b"")  # The text of the refusal is replicated.
 
     def execute(
         self, instance: Instance, session: int, sequence: int, method: Any, *args: Any

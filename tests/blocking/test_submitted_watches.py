@@ -92,3 +92,14 @@ def test_waiting_for_many_keys_needs_no_thread(client: Client) -> None:
     results.put_many(dict.fromkeys(keys, 1))
     assert few.result(60) == dict.fromkeys(keys[:2], 1)
     assert many.result(60) == dict.fromkeys(keys, 1)
+
+
+def test_waiting_for_keys_outlasts_the_deletion_of_their_map(client: Client) -> None:
+    results = client.map("deleted results")
+    gone = client.submit(results.wait_for_change, {"a": results.put("a", 1)})
+    awaited = client.submit(results.wait_for, ["b"])
+    assert not wait([gone, awaited], 0.2).done
+    results.delete()
+    assert gone.result(60) == {"a": None}
+    results.put("b", 2)
+    assert awaited.result(60) == {"b": 2}

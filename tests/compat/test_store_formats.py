@@ -9,7 +9,13 @@ import pytest
 import trio
 
 import quorate
-from tests.compat import rights_of_level_4, state_of_level_5, state_of_level_6, types_of_level_3
+from tests.compat import (
+    rights_of_level_4,
+    state_of_level_5,
+    state_of_level_6,
+    state_of_level_7,
+    types_of_level_3,
+)
 from tests.compat.everything import WRITTEN, read
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
@@ -73,3 +79,11 @@ async def test_a_store_of_level_6_opens_with_all_revisions_of_etcds_clients(tmp_
     with trio.fail_after(30):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_6.check(client)
+
+
+async def test_a_store_of_level_7_opens_with_limits_ends_of_tasks_and_members(tmp_path: Path) -> None:
+    with tarfile.open(FIXTURES / "store_level_7.tar.xz") as archive:
+        archive.extractall(tmp_path, filter="data")
+    with trio.fail_after(30):
+        async with quorate.embedded(tmp_path / "data") as client:
+            await state_of_level_7.check(client)

@@ -153,7 +153,7 @@ def _may_have(operation: Operation, count: int) -> bool:
     if operation.each and count >= first:
         times, rest = divmod(count - first, len(operation.each))
         return not rest and times >= operation.least
-    return count in (first, first - operation.optional)
+    return count in operation.counts
 
 
 def other_encodings(args: list[Any]) -> Iterator[tuple[str, bytes]]:

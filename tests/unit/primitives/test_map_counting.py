@@ -60,7 +60,7 @@ async def test_members_outlast_increments_and_new_times_to_live(m: Map, group: G
 @pytest.mark.parametrize("end", ["remove", "put", "clear", "expire", "session"])
 async def test_members_go_with_their_entry_and_leave_no_row(m: Map, group: Group, end: str) -> None:
     other = LocalPort(group)
-    await Map(other, "", "m").put("job", 0, session=end == "session")
+    await Map(other, "", "m", partitions=3).put("job", 0, session=end == "session")
     for member in range(SLICE_ROWS + 1):
         await m.add_once("job", member, ttl=10 if end == "expire" else None)
     assert members(group) == SLICE_ROWS + 1
@@ -109,26 +109,27 @@ async def test_an_increment_may_refuse_to_create_its_entry(m: Map) -> None:
 
 
 @pytest.mark.parametrize("count", [1, 3, KEYS_WATCHED_MAX + 2])
-async def test_waiting_for_keys_ends_with_the_last_one_whatever_happens_to_the_map(m: Map, count: int) -> None:
+async def test_waiting_for_keys_ends_with_the_last_one_whatever_happens_between(m: Map, count: int) -> None:
     keys, found = [f"ké{chr(0x100 + number)}" for number in range(count)], []
+    most = dict.fromkeys(keys[1:], 1)
 
     async def wait() -> None:
         found.append(await m.wait_for(keys))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(wait)
-        for step in (lambda: m.put("ké", 0), m.clear, m.delete, lambda: m.put_many(dict.fromkeys(keys[1:], 1))):
+        for step in (lambda: m.put("ké", 0), m.clear, lambda: m.put_many(most)):
             await wait_all_tasks_blocked()
             await step()
         await wait_all_tasks_blocked()
         assert not found
         await m.put(keys[0], None)
-    assert found == [{keys[0]: None, **dict.fromkeys(keys[1:], 1)}]
+    assert found == [{keys[0]: None, **most}]
     assert await m.wait_for([]) == {}
 
 
 @pytest.mark.parametrize("others", [1, KEYS_WATCHED_MAX + 2])
-@pytest.mark.parametrize("change", ["put", "remove", "clear", "delete", "expire"])
+@pytest.mark.parametrize("change", ["put", "remove", "clear", "expire"])
 async def test_waiting_for_a_change_ends_with_the_first_one(
     m: Map, group: Group, change: str, others: int
 ) -> None:
