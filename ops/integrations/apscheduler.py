@@ -55,6 +55,10 @@ class _ClaimedJob(Job):
         self.is_submitted = True
         return self.run_times
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        """A process pool gets a plain job. Importing Quorate there could use up the misfire grace time."""
+        return object.__new__, (Job,), self.__getstate__()
+
 
 @dataclass
 class _Claim:

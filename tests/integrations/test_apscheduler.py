@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 import pytest
-from apscheduler.events import EVENT_JOB_EXECUTED, EVENT_JOB_MAX_INSTANCES
+from apscheduler.events import EVENT_JOB_EXECUTED
 from apscheduler.executors.debug import DebugExecutor
 from apscheduler.jobstores.base import JobLookupError
 from apscheduler.schedulers.background import BackgroundScheduler
@@ -54,14 +54,14 @@ class Shop:
         self.clients: dict[Any, Any] = {}
 
     def scheduler(self, kind: Any = BackgroundScheduler, *, paused: bool = False) -> Any:
-        name = f"scheduler {len(self.clients)}"
+        options = {"name": f"scheduler {len(self.clients)}", "session_timeout": 600}
         defaults = {"misfire_grace_time": None, "coalesce": False}
         scheduler = kind(timezone=UTC, job_defaults=defaults, executors={"default": DebugExecutor()})
-        scheduler.add_jobstore("quorate", url=self.url, name=name)
+        scheduler.add_jobstore("quorate", url=self.url, **options)
         scheduler.add_listener(
             lambda event: self.runs.append((event.job_id, event.scheduled_run_time)), EVENT_JOB_EXECUTED
         )
-        self.clients[scheduler] = shared_client(self.url, {"name": name})
+        self.clients[scheduler] = shared_client(self.url, options)
         self.stack.callback(self.clients[scheduler].close)
         self.stack.callback(stop, scheduler)
         scheduler.start(paused=paused)
@@ -110,14 +110,14 @@ def test_three_schedulers_run_each_run_once_through_the_loss_of_a_node_and_of_se
     )
     wait_until(lambda: len(shop.runs) >= 4)
     quorate_cluster.nodes[0].kill()
-    wait_until(lambda: not program.get_jobs())
+    expected = [("often", at) for at in times] + [(f"once {number}", at) for number, at in enumerate(times)]
+    wait_until(lambda: set(shop.runs) >= set(expected), state=lambda: shop.runs)
     for scheduler in schedulers:
         quorate_cluster.end_session(shop.clients[scheduler])
     program.add_job("builtins:int", id="after", **ONE_OFF)
-    expected = [("after", PAST), *(("often", at) for at in times)]
-    expected += [(f"once {number}", at) for number, at in enumerate(times)]
-    wait_until(lambda: set(shop.runs) >= set(expected), state=lambda: shop.runs)
-    assert Counter(shop.runs) == Counter(expected)
+    wait_until(lambda: ("after", PAST) in shop.runs)
+    assert Counter(shop.runs) == Counter([*expected, ("after", PAST)])
+    assert program.get_jobs() == []
 
 
 @pytest.mark.parametrize("when", [CENTURY, ONE_OFF], ids=["recurring", "one-off"])
@@ -146,7 +146,7 @@ def test_a_frozen_scheduler_does_not_undo_what_programs_did_meanwhile(shop: Shop
         else:
             program.add_job("builtins:int", "date", run_date=PAST.replace(year=2200), id="renewed")
 
-    frozen.add_listener(meanwhile, EVENT_JOB_EXECUTED | EVENT_JOB_MAX_INSTANCES)
+    frozen.add_listener(meanwhile, EVENT_JOB_EXECUTED)
     shop.step(frozen, lambda: len(shop.runs) == 2)
     jobs = [(job.id, job.next_run_time) for job in program.get_jobs()]
     assert jobs == [("renewed", PAST.replace(year=2200)), ("paused", None)]
@@ -204,6 +204,15 @@ def test_a_scheduler_that_shuts_down_gives_back_the_runs_that_it_has_not_submitt
     first.shutdown()
     shop.step(second, lambda: shop.runs)
     assert shop.runs == [("job", PAST)]
+
+
+def test_a_process_pool_needs_no_quorate_to_load_a_job(shop: Shop) -> None:
+    scheduler = shop.scheduler(Stepped)
+    scheduler.add_job("builtins:int", id="job", **ONE_OFF)
+    wait_until(lambda: store(scheduler).get_due_jobs(datetime.now(UTC)))
+    pickled = pickle.dumps(store(scheduler).get_due_jobs(datetime.now(UTC)))
+    assert b"quorate" not in pickled
+    assert [(job.id, job.func) for job in pickle.loads(pickled)] == [("job", int)]
 
 
 def test_a_job_that_one_scheduler_cannot_run_is_left_to_the_others(
