@@ -134,8 +134,10 @@ class Scheduler(beat.Scheduler):
             return  # Celery's signal handler has interrupted a tick. Celery closes again after the tick.
         try:
             self._confirm(TICK_S)
+            if self._grant is not None:
+                self._grant.release(timeout=TICK_S)  # Inside a worker, beat exits without closing the client.
         except (QuorateError, TimeoutError) as error:
-            logger.warning("beat: the last run was sent, but will be listed as missed: %r", error)
+            logger.warning("beat: cannot hand over, so the next beat waits for the session's end: %r", error)
         self._resign()
         super().close()
 
