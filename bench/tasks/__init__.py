@@ -1,0 +1,1 @@
+"""Measures Celery on Quorate, beside Redis and RabbitMQ."""

@@ -1,0 +1,43 @@
+"""The Celery application that is measured. As a program, with a broker's URL and a file, it is the worker."""
+
+from __future__ import annotations
+
+import os
+import struct
+import sys
+import time
+from pathlib import Path
+from typing import Any, Final
+
+from celery import Celery
+
+TRANSPORT: Final = "quorate.celery:Transport"
+CONCURRENCY: Final = 2
+TIMES: Final = struct.Struct("dd")
+"""What a task appends to the file: when it was sent and when it ran, by the monotonic clock."""
+
+
+def make_app(url: str, times: Path) -> Any:
+    """Returns an application with the task ``note``. Tasks have no result, and are acknowledged after they
+    ran. RabbitMQ gets a quorum queue and confirms each publish, so that it promises what Quorate does."""
+    app = Celery("bench", broker=url, set_as_current=False, fixups=[])
+    app.conf.update(task_acks_late=True, task_ignore_result=True, broker_connection_timeout=60)
+    if url.startswith("quorate://"):
+        app.conf.broker_transport = TRANSPORT
+    elif url.startswith("amqp://"):
+        app.conf.update(task_default_queue_type="quorum", broker_transport_options={"confirm_publish": True})
+
+    def note(sent: float) -> None:
+        file = os.open(times, os.O_WRONLY | os.O_APPEND)
+        os.write(file, TIMES.pack(sent, time.monotonic()))
+        os.close(file)
+
+    app.task(name="note", shared=False)(note)
+    return app
+
+
+if __name__ == "__main__":
+    make_app(sys.argv[1], Path(sys.argv[2])).worker_main([
+        "--quiet", "worker", f"--concurrency={CONCURRENCY}", "--without-mingle", "--without-gossip",
+        "--without-heartbeat",
+    ])  # fmt: skip
