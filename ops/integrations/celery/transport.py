@@ -22,11 +22,11 @@ The modules in ``broker/``, from kombu's side to the cluster's:
 from __future__ import annotations
 
 import sys
+from importlib.metadata import version
 from typing import Any, Final
 
 from kombu.transport import base
 
-import quorate
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, connection_errors
 from quorate.ops.integrations.celery.broker.channel import Channel
 from quorate.ops.integrations.celery.broker.connection import Connection
@@ -80,7 +80,7 @@ class Transport(base.Transport):
 
     def driver_version(self) -> str:
         """Returns Quorate's version."""
-        return quorate.__version__
+        return version("quorate")
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         """Returns the URL for banners and logs. It cannot contain a secret."""

@@ -6,10 +6,11 @@ import atexit
 import os
 import time
 from concurrent.futures import Future
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Protocol
 from weakref import WeakSet
 
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
+from quorate.ops.integrations.celery.broker.deliveries import Deliveries
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
 from quorate.ops.integrations.celery.broker.options import Options
@@ -18,10 +19,18 @@ from quorate.ops.integrations.celery.broker.topology import Topology
 from quorate.primitives.handle import LeaseState
 from quorate.router.blocking.handles import Client
 
-if TYPE_CHECKING:
-    from quorate.ops.integrations.celery.broker.channel import Channel
-
 _connections: Final[WeakSet[Connection]] = WeakSet()
+
+
+class OpenChannel(Protocol):
+    """A channel, as its connection sees it."""
+
+    @property
+    def deliveries(self) -> Deliveries:
+        """Its consumers and unacknowledged messages."""
+
+    def end(self) -> None:
+        """Closes it without waiting for the cluster."""
 
 
 class Connection:
@@ -38,7 +47,7 @@ class Connection:
         self.local_queues: Final = LocalQueues(cluster, self.inbox, self.topology, options.call_timeout)
         self.auto_deleted: Final[set[str]] = set()
         """The shared queues that were declared with ``auto_delete``."""
-        self.channels: Final[list[Channel]] = []
+        self.channels: Final[list[OpenChannel]] = []
         self._process: Final = os.getpid()
         self._session_watch: Future[None] | None = None
         self.is_closed = False
