@@ -31,7 +31,8 @@ def guard_chord_task(request: Any, **_: Any) -> None:
 
 
 def _count(request: Any) -> None:
+    context = Context(id=request.id, group=request.group, chord=request.chord)
     try:
-        request.task.backend.count_if_succeeded(Context(request.request_dict))
+        request.task.backend.count_if_succeeded(context)
     except (QuorateError, TimeoutError):  # They would end the worker's main loop.
         logger.exception("cannot count task %s, so chord %s may not finish", request.id, request.group)
