@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from datetime import timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,9 +19,12 @@ from celery.exceptions import ChordError, ImproperlyConfigured
 from celery.exceptions import TimeoutError as WaitTimeout
 from kombu.exceptions import EncodeError
 
-from quorate.blocking import Client, Map
+from quorate import ReplicaConfig, Tls
+from quorate.blocking import Client, Map, Replica
 from quorate.ops.integrations.clients import shared_client
+from quorate.ops.nodes import issuing
 from quorate.testing import Cluster
+from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
@@ -171,6 +175,23 @@ def test_a_bad_time_to_live_is_named(make_app: MakeApp) -> None:
         make_app(result_expires="soon").AsyncResult("task")
 
 
+def test_a_url_may_name_certificates(tmp_path: Path) -> None:
+    issuing.create_ca(tmp_path, 1)
+    issuing.create_node(tmp_path, "node", (), 1)
+    issuing.create_client(tmp_path, "shop", 1)
+    ca, port = tmp_path / "ca.crt", free_port(1)
+    url = f"quorates://127.0.0.1:{port}/shop?ca={ca}&cert={tmp_path}/shop.crt&key={tmp_path}/shop.key"
+    config = ReplicaConfig(
+        name="node", data=tmp_path / "node", listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 100}",
+        groups=1, tls=Tls(ca, tmp_path / "node.crt", tmp_path / "node.key"),
+    )  # fmt: skip
+    with Replica(config) as replica, shared_client(url, {}), Celery(broker="memory://", backend=url) as app:
+        replica.ready(timeout=LONG)
+        app.backend.mark_as_done("task", "private")
+        assert app.AsyncResult("task").get(LONG) == "private"
+        assert app.backend.as_uri() == url
+
+
 # --- Waiting --------------------------------------------------------------------------------------------
 
 
@@ -266,6 +287,14 @@ def test_a_wait_outlasts_a_lost_session_a_deleted_map_and_the_loss_of_each_node(
 
     app.backend.mark_as_started("task")
     assert app.AsyncResult("task").get(5 * LONG, on_message=on_message) == 0
+
+
+def test_calls_of_a_program_end_when_the_cluster_is_down(make_app: MakeApp, quorate_cluster: Cluster) -> None:
+    result = make_app(result_backend_transport_options={"call_timeout": 0.1}).AsyncResult("task")
+    for node in quorate_cluster.nodes:
+        node.freeze()
+    with pytest.raises(TimeoutError, match="celery/results"):
+        result.ready()
 
 
 # --- Chords ---------------------------------------------------------------------------------------------
