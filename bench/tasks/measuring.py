@@ -9,6 +9,8 @@ import time
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from kombu import pools
+
 from quorate.bench.peers.serving import Servers
 from quorate.bench.tasks.app import TIMES, make_app
 
@@ -69,7 +71,7 @@ def measure(url: str, tasks: int, directory: Path) -> Figures:
                 singles += last_times(1)
         finally:
             worker.stop()
-            app.pool.force_close_all()
+            pools.reset()  # kombu shares them among all applications with the same URL.
     return Figures(
         publish=tasks / publish_seconds,
         run=tasks / (max(runs) - min(runs)),
