@@ -23,6 +23,8 @@ LEFT_OUT = {
     "test_backend.py": "tests Azure's backend",
     "test_cache_backend.py": "tests Memcached's backend",
     "test_database_backend.py": "tests SQLAlchemy's backend",
+    "test_events_state_memory_leak.py": "has a broker and a backend in memory",
+    "test_mem_leak_in_exception_handling.py": "has a broker and a backend in memory",
     "test_redis_backend.py": "tests Redis' backend",
     "test_request_backend_down.py": "tests Redis' backend, at a fixed port",
     "test_tasks.py::test_task_redis_result_backend": "counts Redis' channels",
@@ -31,7 +33,10 @@ LEFT_OUT = {
 }
 """Tests that do not use the broker and backend under test, and why."""
 
-FAILING: dict[str, str] = {}
+FAILING = {
+    "test_chord.test_chord_on_error": "at its end it reads the keys of Redis' backend from Redis",
+    "test_chord.test_generator": "a header that is a generator runs to its end before its first task is sent",
+}
 
 CONFTEST = '''
 
