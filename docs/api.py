@@ -222,7 +222,7 @@ class Page:
         """The whole page."""
         types = [found.handle for found in TYPES]
         nodes = ["embedded", "Replica", "ReplicaConfig"]
-        client = ["connect", "Client", "Session"]
+        client = ["connect", "Client", "Session", "Together", "step"]
         errors = [name for name in sorted(quorate.__all__) if is_error(getattr(quorate, name))]
         rest = sorted(set(quorate.__all__) - {*types, *nodes, *client, *errors})
         self._section("The client", quorate, client)

@@ -22,7 +22,7 @@ T = TypeVar("T")
 _HELP: Final = ("--help", "-h")
 GLOBAL_OPTIONS: Final = (
     "-w", "--write", "--url", "--context", "--tls-ca", "--tls-cert", "--tls-key", "--token-file", "--timeout",
-    "--wait", "--read", "--log-level",
+    "--wait", "--together", "--read", "--log-level",
 )  # fmt: skip
 """Options that several commands have, and that may stand before the subcommand. All take a value."""
 
@@ -32,6 +32,7 @@ _NOTES: Final = (
 )
 _DATA: Final = {
     "primitive": (".primitive:app", "Primitives of all types: list, inspect, delete."),
+    "transact": (".transact:transact", "Change several primitives at once: all of them, or none."),
 }
 """With a group of commands for each type."""
 _CLUSTER: Final = {

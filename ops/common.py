@@ -30,8 +30,8 @@ from quorate.ops.output import Format
 from quorate.ops.program import Parameter
 from quorate.ops.signals import ENDING, received
 from quorate.ops.tracing import export_traces, share_of_traces
-from quorate.primitives.codec import check_name
 from quorate.primitives.errors import Overloaded, ProtocolError, QuorateError, Unavailable
+from quorate.primitives.together import full_name
 from quorate.router.addresses import VARIABLE as URL_VARIABLE
 from quorate.router.addresses import parse_url
 from quorate.router.certificates import Credentials, Tls, with_environment
@@ -145,12 +145,23 @@ class Identity(TypedDict):
 DEFAULTS: Final = Common()
 
 
-def checked_name(name: str, what: str = "name") -> str:
-    """``name`` in NFC. Raises UsageError if a primitive cannot have that name."""
-    try:
-        return check_name(name, what)
-    except (TypeError, ValueError, QuorateError) as error:
-        raise UsageError(str(error)) from None
+@Parameter(group=GLOBAL)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Naming(Common):
+    """Options of every command that names a primitive."""
+
+    together: Annotated[str | None, Parameter(metavar="KEY")] = None
+    """The name is one of those that lie together under this key; see `quorate transact`."""
+
+    def full_name(self, name: str) -> str:
+        """The name by which the cluster knows a primitive. Raises UsageError if there can be none."""
+        try:
+            return full_name(self.together, name)
+        except (TypeError, ValueError, QuorateError) as error:
+            raise UsageError(str(error)) from None
+
+
+NAMING: Final = Naming()
 
 
 @asynccontextmanager

@@ -101,7 +101,8 @@ def _fields(bundle: type[Any]) -> dict[str, str]:
     """The docstrings of a dataclass's fields."""
     body = ast.parse(dedent(inspect.getsource(bundle))).body[0]
     assert isinstance(body, ast.ClassDef)
-    found: dict[str, str] = {}
+    base = bundle.__mro__[1]
+    found = {} if base is object else _fields(base)
     for field, text in pairwise(body.body):
         if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr):
             found[ast.unparse(field.target)] = " ".join(str(ast.literal_eval(text.value)).split())

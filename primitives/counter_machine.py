@@ -57,6 +57,7 @@ class CounterMachine(Machine):
             ),
         },
         {QueryOp.GET: Operation("GET")},
+        once=(),
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -11,6 +11,7 @@ from quorate.primitives.codec import Key, encode_key, read_key, read_value
 from quorate.primitives.counter_map_machine import MANY_MAX, NUMBER, CounterMapMachine, Op, QueryOp
 from quorate.primitives.entries import HEADER
 from quorate.primitives.errors import Code
+from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -161,6 +162,7 @@ class CounterMap(KeyedHandle):
             while start < len(positions):
                 page = positions[start : start + MANY_MAX]
                 page = page[: head(encoded[at] for at in page)]
+                check_whole(self._port, len(page), len(positions))
                 args = [part for at in page for part in (encoded[at], numbers[at])]
                 await self._port.command(self._ref, Op.ADD_MANY, args, partition=partition)
                 start += len(page)

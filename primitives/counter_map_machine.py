@@ -279,6 +279,7 @@ class CounterMapMachine(Machine):
         },
         partitioned=True,
         level=3,
+        once=(),
     )  # fmt: skip
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
@@ -292,6 +293,10 @@ class CounterMapMachine(Machine):
         if body or len(args) != count or not all(within(number, least, INT_MAX) for number in args[1:]):
             return BAD_ARGS
         return execute(ctx, args) if is_key(args[0]) else BAD_KEY
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """REMOVE_ZEROS may leave a rest."""
+        return Code.TOO_LARGE if op == Op.REMOVE_ZEROS and result == U32.pack(MANY_MAX) else Code.OK
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""

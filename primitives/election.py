@@ -22,6 +22,7 @@ from quorate.primitives.election_machine import (
     QueryOp,
 )
 from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost, TooLarge
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, check_revision
 from quorate.primitives.holding import Held
 from quorate.primitives.pages import decode_page
@@ -236,6 +237,7 @@ class Election(WatchedHandle):
 
     async def resign(self) -> bool:
         """Ends every term won through this handle, and returns whether there was one. Their blocks go on."""
+        not_in_transactions(self._port, "it may end several terms: use resign() of the term")
         return any([await term.release() for term in list(self._terms)])
 
     async def leader(self, *, read: ReadLevel | None = None) -> Leadership | None:

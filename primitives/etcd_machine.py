@@ -23,6 +23,7 @@ from quorate.primitives.etcd_steps import (
     decode_put,
     decode_range,
     decode_transaction,
+    encode_outcome,
     has_put,
 )
 from quorate.primitives.etcd_steps import Refusal as Refusal
@@ -267,6 +268,11 @@ class EtcdMachine(Machine):
         if op == Op.GRANT:
             return _grant(ctx, args)
         return _change_leases(ctx, op, args) if op == Op.REVOKE or op == Op.RENEW else _BAD_OP
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """TRANSACT misses its condition if its checks fail and it has no steps for that case."""
+        is_unmet = op == Op.TRANSACT and result[U64.size :] == encode_outcome(False, [])
+        return Code.CONDITION if is_unmet else Code.OK
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""

@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from quorate.primitives.codec import Key, Value, encode_key, encode_value, read_key, read_value
 from quorate.primitives.errors import Code, Deleted, QuorateError, SessionLost, TooLarge
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.group_machine import (
     DATA_BYTES_MAX,
     JOINED,
@@ -236,6 +237,7 @@ class Group(WatchedHandle):
 
         A cancelled call leaves no member behind, which may take up to a second.
         """
+        not_in_transactions(self._port, "it may wait for the id: use try_join()")
         encoded, key, grace_ms = _encode(metadata, "metadata"), encode_key(id), to_ttl_ms(grace, "grace")
         membership = await self._join(id, key, grace_ms, encoded)
         while membership is None:
@@ -309,6 +311,7 @@ class Group(WatchedHandle):
         """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
         the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time may
         reach the members in different orders."""
+        not_in_transactions(self._port, "it waits for the members")
         _encode(value, "a message")
         ids = [member.id async for member in self.members(read=LINEARIZABLE) if not member.is_lost]
         replies: list[Reply] = []

@@ -15,11 +15,13 @@ from typing import Any, ClassVar, Final, NoReturn, Protocol, TypeVar
 
 import anyio
 
-from quorate.primitives.codec import check_name, check_namespace
+from quorate.primitives.codec import check_namespace
+from quorate.primitives.gathering import Gathering, not_in_transactions
 from quorate.primitives.limits import INT_MAX, INT_MIN, PARTITIONS_MAX, TTL_MS_MAX
 from quorate.primitives.position import Position
 from quorate.primitives.records import Answer, Read
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import SEPARATOR, check_full_name, split_name
 from quorate.primitives.watch import BUFFER_BYTES, WatchPort
 
 T = TypeVar("T")
@@ -137,6 +139,17 @@ class ClientPort(Protocol):
     sends a command again until it is answered, and the command takes effect exactly once.
     """
 
+    @property
+    def gathering(self) -> Gathering:
+        """While it has a step, commands and queries go to that, and primitives count as pinned."""
+
+    def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Awaitable[Answer]:
+        """Executes an encoded transaction. ``grants`` is like ``deferred`` of :meth:`command`. The answer's
+        code may also be UNKNOWN_PRIMITIVE."""
+
+    def forget(self, ref: Reference) -> None:
+        """Looks the name up again at its next use."""
+
     def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, deferred: bool = False, carry_on: bool = False,
@@ -250,14 +263,22 @@ class Handle(Taking):
     ) -> None:  # fmt: skip
         self._port: Final = port
         self._read: Final = check_read(read)
-        self._ref = Reference(
-            check_namespace(namespace), check_name(name), self.TYPE, partitions, config
-        )
+        name = check_full_name(name)
+        if SEPARATOR in name:
+            if partitions:
+                raise ValueError(f"primitives that lie together have no partitions, not {partitions}")
+            partitions = 0
+        self._ref = Reference(check_namespace(namespace), name, self.TYPE, partitions, config)
 
     @property
     def name(self) -> str:
         """The primitive's name, in NFC."""
-        return self._ref.name
+        return split_name(self._ref.name)[1]
+
+    @property
+    def together(self) -> str | None:
+        """The key of the primitives that it lies together with, or None."""
+        return split_name(self._ref.name)[0]
 
     @property
     def namespace(self) -> str:
@@ -266,6 +287,7 @@ class Handle(Taking):
 
     async def exists(self) -> bool:
         """Returns whether the primitive exists. Raises TypeMismatch if the name has another type."""
+        not_in_transactions(self._port, "a transaction creates its primitives")
         return await self._port.partitions(self._ref) is not None
 
     async def delete(self) -> bool:
@@ -274,11 +296,13 @@ class Handle(Taking):
         Locks and leaderships in it end, and watches raise ``Deleted``. The next write creates a new
         primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion goes on
         in the background. Raises TypeMismatch if the name has another type."""
+        not_in_transactions(self._port, "it removes the name: use clear(), or delete it afterwards")
         return await self._port.delete(self._ref)
 
     async def position(self) -> Position | None:
         """Returns a position that covers all this client has seen of the primitive, or None if it does not
         exist. Use it for ``Causal`` reads by other clients, or for ``watch(position=...)``."""
+        not_in_transactions(self._port, "it concerns the client: ask afterwards")
         return await self._port.position(self._ref)
 
     def __reduce__(self) -> NoReturn:
@@ -286,7 +310,7 @@ class Handle(Taking):
 
     def __repr__(self) -> str:
         place = f"{self.namespace}/" if self.namespace else ""
-        return f"<{self.NAME} {place}{self.name}>"
+        return f"<{self.NAME} {place}{self.name}{'' if self.together is None else f' of {self.together}'}>"
 
 
 def check_partitions(partitions: int | None, pinned: bool) -> int | None:

@@ -15,6 +15,7 @@ from quorate.primitives.errors import Code, InvariantViolation, QuorateError, Se
 from quorate.primitives.handle import ClientPort, Lease, LeaseState, Taking
 from quorate.primitives.records import Answer
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import split_name
 
 RELEASE_SECONDS: Final = 1.0
 """How long leaving a cancelled block may wait for the release."""
@@ -60,6 +61,31 @@ class Interrupted(Exception):
     failure of what the block did."""
 
 
+class _BlockGuard:
+    """Cancels a block when a lease is lost, except while a release is under way or done."""
+
+    __slots__ = ("_entered", "_guard", "_lease", "_scope")
+
+    def __init__(self, lease: Lease, scope: anyio.CancelScope) -> None:
+        self._lease: Final = lease
+        self._scope: Final = scope
+        self._entered: Final = ExitStack()
+        self.start()
+
+    def start(self) -> None:
+        """Cancels the block at once if the lease is lost already."""
+        self._guard = self._entered.enter_context(self._lease.guard(self._scope))
+
+    def stop(self) -> None:
+        """May be repeated."""
+        self._entered.close()
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lease was lost while the block was guarded."""
+        return self._guard.lost
+
+
 class Held(Taking):
     """A lock or leadership, held until it is released or its lease is lost.
 
@@ -73,7 +99,7 @@ class Held(Taking):
     :meta private:
     """
 
-    __slots__ = ("_block", "_holds_lease", "_lease", "_port", "_ref", "_released", "_watch", "token")
+    __slots__ = ("_block", "_guard", "_holds_lease", "_lease", "_port", "_ref", "_released", "token")
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease) -> None:
         self._port: Final = port
@@ -84,8 +110,8 @@ class Held(Taking):
         """Whether this object has yet to release the lease."""
         lease.hold()
         self._block: AbstractAsyncContextManager[None, bool | None] | None = None
-        self._watch: ExitStack | None = None
-        """Closing it ends the guard of the block."""
+        self._guard: _BlockGuard | None = None
+        """While its block runs."""
         self.token: Final = token
         """The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
         which must reject lower tokens: a client may be paused and act after its lease was lost."""
@@ -118,8 +144,8 @@ class Held(Taking):
             answer = await self._send_release()
         except SessionLost:
             return False
-        except QuorateError:
-            self._released = False
+        except Exception:
+            self._undo_release()
             raise
         finally:
             if self._released:
@@ -134,14 +160,20 @@ class Held(Taking):
             self._release_lease()
             return False
         self._released = True
-        if self._watch is not None:
-            self._watch.close()
+        if self._guard is not None:
+            self._guard.stop()
         return True
+
+    def _undo_release(self) -> None:
+        """Counts it as held again, because the release has failed."""
+        self._released = False
+        if self._guard is not None:
+            self._guard.start()
 
     @property
     def _called(self) -> str:
         """The primitive's name, in messages."""
-        return self._ref.name
+        return split_name(self._ref.name)[1]
 
     async def _send_release(self) -> Answer:
         """Sends the command that releases it. The answer's code is OK if it was held. If the call is
@@ -175,10 +207,13 @@ class Held(Taking):
         """Cancels the block if the lease is lost, and releases after it."""
         try:
             try:
-                with anyio.CancelScope() as scope, ExitStack() as watch:
-                    guard = watch.enter_context(self._lease.guard(scope))
-                    self._watch = watch
-                    yield
+                with anyio.CancelScope() as scope:
+                    guard = self._guard = _BlockGuard(self._lease, scope)
+                    try:
+                        yield
+                    finally:
+                        self._guard = None
+                        guard.stop()
             except BaseException as error:
                 await self._release_after_error(error)
                 raise

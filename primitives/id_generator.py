@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from quorate.primitives.errors import QuorateError
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, check_int64
 from quorate.primitives.id_generator_machine import BLOCK_MAX, IdGeneratorMachine, Op, QueryOp
 from quorate.primitives.records import U64
@@ -65,6 +66,7 @@ class IdGenerator(Handle):
         The call that takes the middle of a block fetches the next one, so that calls of other tasks need not
         wait. If the call is cancelled, its id is not used.
         """
+        not_in_transactions(self._port, "it takes ids from a stock in the client: use take(1)")
         if not self._left:
             if self._is_fetching:  # One id each costs little: the client sends such calls together.
                 return (await self.take(1))[0]

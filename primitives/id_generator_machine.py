@@ -53,6 +53,7 @@ class IdGeneratorMachine(Machine):
         {Op.TAKE: Operation("TAKE", Number("n", 1, BLOCK_MAX), space=Space.NEEDED)},
         {QueryOp.LAST: Operation("LAST")},
         level=3,
+        once=(),
     )
 
     def remains(self, view: View) -> bytes:

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from quorate.primitives.codec import Key, Value, encode_key, encode_value, equals, has_order, read_key
 from quorate.primitives.errors import Code
+from quorate.primitives.gathering import beforehand
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -197,7 +198,7 @@ class Kv(WatchedHandle):
         encoded = encode_value(check.value)
         if has_order(check.value):
             args = [encode_key(check.key), 0]
-            answer = await self._port.query(self._ref, QueryOp.GET, args, read=LINEARIZABLE)
+            answer = await beforehand(self._port, lambda: self._port.query(self._ref, QueryOp.GET, args))
             if answer is not None and answer.code == Code.OK and equals(stored_value(answer.result), encoded):
                 return stored_value(answer.result)
         return encoded

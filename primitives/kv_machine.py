@@ -503,6 +503,10 @@ class KvMachine(Machine):
         found = kv_leases.renew(ctx, number) if op == Op.RENEW else kv_leases.revoke(ctx, number)
         return OK if found else CONDITION
 
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """TRANSACT misses its condition if its checks fail and it has no steps for that case."""
+        return Code.CONDITION if op == Op.TRANSACT and result == b"\x00" else Code.OK
+
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""
         if body:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Iterable
 
 from quorate.primitives.codec import Value, encode_value, equals, has_order, read_value
 from quorate.primitives.errors import Code
+from quorate.primitives.gathering import beforehand, check_whole
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
 from quorate.primitives.list_machine import INSERT_MANY_MAX, INSERTED, ListMachine, Op, QueryOp
@@ -89,6 +90,7 @@ class List(WatchedHandle):
         while start < len(encoded):
             part = encoded[start : start + INSERT_MANY_MAX]
             part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
+            check_whole(self._port, len(part), len(encoded))
             lengths = [len(value) for value in part]
             await self._port.command(self._ref, Op.APPEND, lengths, b"".join(part))
             start += len(part)
@@ -132,7 +134,7 @@ class List(WatchedHandle):
         """Removes the first element that is ``value``. Returns False if there is none. It searches as
         :meth:`index` does, and searches again if the element moved before it was removed."""
         while True:
-            found = await self._find(value, 0, LINEARIZABLE)
+            found = await beforehand(self._port, lambda: self._find(value, 0, LINEARIZABLE))
             if found is None:
                 return False
             if (await self._port.command(self._ref, Op.REMOVE, list(found))).code == Code.OK:

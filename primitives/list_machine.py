@@ -243,6 +243,7 @@ class ListMachine(Machine):
             QueryOp.PAGE: PAGE_BY_INDEX,
             QueryOp.FIND: Operation("FIND", Number("start"), body=Body.VALUE),
         },
+        once=(),
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

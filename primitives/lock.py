@@ -12,6 +12,7 @@ from weakref import WeakKeyDictionary
 import anyio
 
 from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -59,6 +60,7 @@ class _Entries:
         return not self._grants
 
 
+_REENTRANT: Final = "the client counts the grants of a reentrant lock: open it without reentrant=True"
 _Place = tuple[str, str, object]
 """Namespace and name of a lock, and the caller that holds it."""
 _ENTERED: Final[WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] = WeakKeyDictionary()
@@ -84,6 +86,8 @@ class Grant(Held):
         self._number: Final = 0 if entries is None else entries.join()
 
     async def _send_release(self) -> Answer:
+        if self._entries is not None:
+            not_in_transactions(self._port, _REENTRANT)
         if self._entries is not None and not self._entries.leave(self._number):
             return Answer(Code.OK, Revision(0), b"")
         return await self._port.command(self._ref, Op.RELEASE, [self.token], carry_on=True)
@@ -145,7 +149,8 @@ class Lock(Handle, Acquirer[Grant]):
         if not self._reentrant:
             granted = await self._acquire(wait=wait)
             return None if granted is None else Grant(self._port, self._ref, *granted)
-        place = (self.namespace, self.name, current_caller())
+        not_in_transactions(self._port, _REENTRANT)
+        place = (self.namespace, self._ref.name, current_caller())
         of_client = _ENTERED.setdefault(self._port, {})
         entries = of_client.get(place)
         if entries is None or entries.lease.state == LeaseState.LOST:
@@ -257,6 +262,7 @@ class HeldLocks(Held):
         return ", ".join(self.tokens)
 
     async def _send_release(self) -> Answer:
+        not_in_transactions(self._port, "it concerns several locks: give a step for each")
         # Together, so that a cancelled caller has sent all of them.
         answers = await together([grant._send_release for grant in self._grants])
         return next((answer for answer in answers if answer.code != Code.OK), answers[0])
@@ -295,7 +301,7 @@ class Locks(Acquirer[HeldLocks]):
         self, port: ClientPort, namespace: str, names: Sequence[str], delay: float | None = None
     ) -> None:
         locks = [Lock(port, namespace, name, delay=delay) for name in names]
-        by_name = {lock.name: lock for lock in locks}
+        by_name = {lock._ref.name: lock for lock in locks}
         if not by_name:
             raise ValueError("no lock is named")
         self._port: Final = port

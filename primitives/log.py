@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from quorate.primitives.codec import Value, check_name, encode_value, read_value
 from quorate.primitives.errors import Code, Compacted, QuorateError, Retry, SessionLost, WatchOverflow
+from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, to_ms
 from quorate.primitives.items import Turns
 from quorate.primitives.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
@@ -307,6 +308,7 @@ class Log(WatchedHandle):
         while len(indexes) < len(encoded):
             part = encoded[len(indexes) : len(indexes) + APPEND_MAX]
             part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
+            check_whole(self._port, len(part), len(encoded))
             answer = await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
             start = _number(answer.result)
             indexes += range(start, start + len(part))

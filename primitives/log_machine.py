@@ -332,6 +332,7 @@ class LogMachine(Machine):
             ),
         },
         level=3,
+        once=(),
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -19,6 +19,7 @@ from typing import Any, ClassVar, Final
 
 from quorate.primitives.claims import Claim
 from quorate.primitives.compiling import mypyc_attr
+from quorate.primitives.errors import Code
 from quorate.primitives.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.operations import Operations
 
@@ -284,6 +285,12 @@ class Machine:
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers a query."""
         raise NotImplementedError
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """The code of a command that has answered OK with ``result``, if it is a step of a transaction.
+        CONDITION: the result says that its condition does not hold. TOO_LARGE: the result says that the
+        client has to send more commands. Either undoes the transaction."""
+        return Code.OK
 
     def timer(self, ctx: Context, payload: bytes) -> None:
         """Called when the timer that was armed with ``payload`` is due."""

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import Unavailable
+from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import ClientPort, ReadLevel, together
 from quorate.primitives.items import Turns
 from quorate.primitives.limits import ARGUMENT_BYTES_MAX, PAGE_ROWS_MAX, VALUE_BYTES_MAX
@@ -253,6 +254,7 @@ async def send_many(
             page = positions[start : start + PUT_MANY_MAX]
             page = page[: head(keys[at] for at in page)]
             page = page[: fitting([len(values[at]) for at in page], VALUE_BYTES_MAX)]
+            check_whole(port, len(page), len(positions))
             args: list[Any] = [] if first is None else [first]
             for at in page:
                 args += (keys[at], len(values[at]))

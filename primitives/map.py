@@ -23,6 +23,7 @@ from quorate.primitives.codec import (
     read_value,
 )
 from quorate.primitives.errors import Code, TooLarge, UpgradeNeeded
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -388,6 +389,7 @@ class Map(KeyedHandle):
 
         It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
         share their prefix. It may miss an entry that is removed again at once."""
+        not_in_transactions(self._port, "it waits for other clients")
         missing = dict.fromkeys(several(keys, "wait_for", "keys"), 0)
         found = await KeyWait(self._watch, self._entries, missing, needs_all=True).wait()
         return {key: entry.value for key in missing if (entry := found[key]) is not None}
@@ -398,6 +400,7 @@ class Map(KeyedHandle):
 
         It returns at once if a key has changed already, so no change between two calls is missed. It watches
         keys as :meth:`wait_for` does."""
+        not_in_transactions(self._port, "it waits for other clients")
         if not isinstance(revisions, Mapping):
             raise TypeError(f"wait_for_change takes a dict of keys and their revisions, not {revisions!r}")
         if not revisions:
@@ -418,6 +421,7 @@ class Map(KeyedHandle):
         new value. If another client changes the entry meanwhile, the function is called again; the entry is
         set once. An error that the function raises is raised here, and nothing changes. Raises Unreadable
         as :meth:`get` does."""
+        not_in_transactions(self._port, "it reads and then writes: read first, and use replace()")
         while True:
             entry = await self.entry(key, read=LINEARIZABLE)
             new = function(default if entry is None else self._readable(key, entry.value))

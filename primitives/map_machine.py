@@ -364,6 +364,7 @@ class MapMachine(Machine):
             QueryOp.TTL: Operation("TTL", WANTED_KEY),
         },
         partitioned=True,
+        once=(Op.LOCK, Op.UNLOCK),
     )  # fmt: skip
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from quorate.primitives.codec import Key, Value, encode_key, encode_value, read_key, read_value
 from quorate.primitives.errors import Code
+from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions
 from quorate.primitives.items import Turns
 from quorate.primitives.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
@@ -195,6 +196,7 @@ class Multimap(WatchedHandle):
         data, encoded = encode_key(key), [encode_value(value) for value in values]
         end = min(PUT_MANY_MAX, len(encoded))
         end = fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
+        check_whole(self._port, end, len(encoded))
         args = [data, *(len(value) for value in encoded[:end])]
         answer = await self._port.command(self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=data)
         rest = encoded[end:]

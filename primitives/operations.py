@@ -6,10 +6,10 @@ check their arguments again, because a log may hold commands that an older relea
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
-from quorate.primitives.codec import check_name, check_namespace, decode_key
+from quorate.primitives.codec import check_namespace, decode_key
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.limits import (
     ENCODED_KEY_BYTES_MAX,
@@ -19,6 +19,7 @@ from quorate.primitives.limits import (
     TTL_MS_MAX,
     VALUE_BYTES_MAX,
 )
+from quorate.primitives.together import check_full_name
 
 SHOWN_CHARS_MAX: Final = 60
 """The part of a wrong argument that a message shows."""
@@ -216,7 +217,7 @@ class Name(Text):
         if type(item) is not str:
             return 0
         try:
-            checked = check_namespace(item) if self._is_namespace else check_name(item)
+            checked = check_namespace(item) if self._is_namespace else check_full_name(item)
         except TooLarge as too_large:
             raise Refused(Code.TOO_LARGE, str(too_large)) from None
         except ValueError as error:
@@ -323,6 +324,10 @@ class Operation:
         """Whether a command with these arguments and this body may store something new; without any: whether
         one can."""
         return self.space == Space.TAKES or self.space == Space.UNSAID
+
+    def may_wait(self, args: list[Any]) -> bool:
+        """Whether the reply may be deferred. An argument that is false tells a command not to wait."""
+        return self.deferred and not any(argument is False for argument in args)
 
     def level_of(self, args: list[Any]) -> int:
         """Returns the lowest level at which a command with these arguments may be logged. The arguments may
@@ -443,15 +448,20 @@ class Operations:
     ``partitioned``: it may have partitions; otherwise all of it is in one group. ``has_capacity``: its
     configuration may be a capacity, as u64 from 1. ``has_class``: its configuration is the name of a state
     machine that the nodes have. Otherwise it has none. ``level`` is that of all its commands.
+
+    ``once``: the commands that make a token, a ticket or a version of the revision. All calls of a
+    transaction share one revision, so it may have only one of these for a primitive. None: all commands.
     """
 
-    __slots__ = ("commands", "has_capacity", "has_class", "level", "partitioned", "queries",
+    __slots__ = ("_once", "commands", "has_capacity", "has_class", "level", "partitioned", "queries",
                  "takes_space")  # fmt: skip
 
     def __init__(
         self, commands: Mapping[int, Operation], queries: Mapping[int, Operation], *,
         partitioned: bool = False, has_capacity: bool = False, has_class: bool = False, level: int = 1,
+        once: Collection[int] | None = None,
     ) -> None:  # fmt: skip
+        self._once: Final = None if once is None else frozenset(once)
         self.commands: Final = commands
         self.queries: Final = queries
         self.partitioned: Final = partitioned
@@ -460,6 +470,10 @@ class Operations:
         self.level: Final = level
         self.takes_space: Final = any(operation.takes_space([]) for operation in commands.values())
         """Whether it can hold data. Otherwise it only coordinates programs, which may need a new one."""
+
+    def is_once(self, op: int) -> bool:
+        """Whether a transaction may have no other such command for the same primitive."""
+        return self._once is None or op in self._once
 
 
 # --- Arguments and operations that several types share ----------------------------------------------------

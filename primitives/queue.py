@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quorate.primitives.codec import Value, encode_value, read_value
 from quorate.primitives.errors import Code, Overloaded
+from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.limits import VALUE_BYTES_MAX
 from quorate.primitives.many import Walk, fitting
@@ -108,6 +109,7 @@ class Queue(WatchedHandle):
             end = min(start + OFFER_MANY_MAX, len(encoded))
             end = start + fitting([len(value) for value in encoded[start:end]], VALUE_BYTES_MAX)
             part = encoded[start:end]
+            check_whole(self._port, len(part), len(encoded))
             lengths = [len(value) for value in part]
             answer = await self._port.command(self._ref, Op.OFFER_MANY, lengths, b"".join(part))
             if answer.code != Code.OK:

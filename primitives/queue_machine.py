@@ -264,6 +264,7 @@ class QueueMachine(Machine):
         },
         {QueryOp.PEEK: Operation("PEEK"), QueryOp.SIZE: SIZE, QueryOp.PAGE: PAGE_BY_INDEX},
         has_capacity=True,
+        once=(),
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -168,7 +168,7 @@ class Semaphore(Handle, Acquirer[Permit]):
 
     def _as_it_is(self) -> Reference:
         """The semaphore with whatever number of permits."""
-        return Reference(self.namespace, self.name, self.TYPE, None, None)
+        return Reference(self.namespace, self._ref.name, self.TYPE, None, None)
 
     async def _take(self, op: int, permits: int) -> Permit | None:
         answer = await self._call(lambda: self._port.command(self._ref, op, [permits], deferred=True))

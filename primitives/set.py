@@ -10,6 +10,7 @@ from typing import Any
 from quorate.primitives.codec import Key, encode_key, read_key, read_value
 from quorate.primitives.entries import HEADER
 from quorate.primitives.errors import Code
+from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -134,6 +135,7 @@ class Set(KeyedHandle):
             part = kept[start : start + MANY_MAX]
             longest = max(part, key=len, default=b"")
             part = part[: max(1, head([after, longest, *part]) - 2)]
+            check_whole(self._port, len(part), len(kept))
             upto = part[-1] if start + len(part) < len(kept) else b""
             answer = await self._port.command(self._ref, Op.RETAIN, [after, upto, *part], partition=partition)
             removed += int(U32.unpack_from(answer.result)[0])
@@ -152,6 +154,7 @@ class Set(KeyedHandle):
             while start < len(names):
                 part = names[start : start + MANY_MAX]
                 part = part[: head(part)]
+                check_whole(self._port, len(part), len(names))
                 answer = await self._port.command(self._ref, op, [*first, *part], partition=partition)
                 total += U32.unpack(answer.result)[0]
                 start += len(part)

@@ -186,6 +186,7 @@ class SetMachine(Machine):
             QueryOp.PAGE: PAGE_BY_KEY,
         },
         partitioned=True,
+        once=(),
     )  # fmt: skip
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
@@ -194,6 +195,10 @@ class SetMachine(Machine):
         if command is None:
             return _BAD_OP
         return BAD_ARGS if body else command(ctx, args)
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """RETAIN may leave a rest."""
+        return Code.TOO_LARGE if op == Op.RETAIN and len(result) > U32.size else Code.OK
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TypeVar
 
 from quorate.primitives.codec import Key, Value, decode_key, encode_value, read_key
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import LINEARIZABLE, ReadLevel, to_ttl_ms, together
 from quorate.primitives.map import Map, value_of_row
 from quorate.primitives.ranges import Bounds, Items, Ranges, append, find_end, pop_end
@@ -190,6 +191,7 @@ class SortedMap(Map):
         Each entry is removed at its own moment, so others may see a part of the range. An entry that is added
         meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key
         space, ``client.kv``, removes a range at one moment."""
+        not_in_transactions(self._port, "it lists and then removes: give a step for each key")
         bounds = Bounds.to_remove(start, end, prefix)
         removed = 0
         async for page in self._range(_key, bounds, None, False, LINEARIZABLE, values=False):

@@ -9,6 +9,7 @@ from quorate.primitives.arguments import BAD_ARGS
 from quorate.primitives.entries import take_back
 from quorate.primitives.machine import OK, Context, Result, View
 from quorate.primitives.map_machine import MapMachine
+from quorate.primitives.map_machine import Op as MapOp
 from quorate.primitives.operations import Operations
 from quorate.primitives.sorted_entries import (
     APPEND_ENTRY,
@@ -31,6 +32,7 @@ class SortedMapMachine(MapMachine):
         {**MapMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ENTRY, Op.NUMBER: NUMBER},
         {**MapMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
         partitioned=True, level=3,
+        once=(MapOp.LOCK, MapOp.UNLOCK),
     )  # fmt: skip
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

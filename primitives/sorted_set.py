@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from quorate.primitives.codec import Key, decode_key, read_key
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import LINEARIZABLE, ReadLevel, to_ttl_ms
 from quorate.primitives.ranges import Bounds, Items, Page, Ranges, append, find_end, pop_end
 from quorate.primitives.set import Set
@@ -145,6 +146,7 @@ class SortedSet(Set):
         Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element that
         is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
         removed."""
+        not_in_transactions(self._port, "it lists and then removes: use discard_all()")
         bounds = Bounds.to_remove(start, end, prefix)
         removed = 0
         async for page in self._range(bounds, None, False, LINEARIZABLE):

@@ -21,6 +21,7 @@ class SortedSetMachine(SetMachine):
         {**SetMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ELEMENT, Op.NUMBER: NUMBER},
         {**SetMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
         partitioned=True, level=3,
+        once=(),
     )  # fmt: skip
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from quorate.primitives.codec import Value, encode_key, encode_value, read_key, read_value
 from quorate.primitives.entries import HEADER
 from quorate.primitives.errors import Code, QuorateError, Retry
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
 from quorate.primitives.holding import BoundEntries
 from quorate.primitives.many import Walk
@@ -161,6 +162,7 @@ class Tree(WatchedHandle):
 
         The node changes at one moment. A new node takes a second request: the first one finds that there is
         nothing to set. If other clients remove and create the node in between, the call begins anew."""
+        not_in_transactions(self._port, "it tries two commands: use create() or set()")
         while True:
             revision = await self.set(path, value)
             if revision is not None:

@@ -296,12 +296,17 @@ class TreeMachine(Machine):
             RangeOp.RANGE: RANGE,
         },
         level=3,
+        once=(),
     )  # fmt: skip
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
         command = _COMMANDS.get(op)
         return _BAD_OP if command is None else command(ctx, args, body)
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """REMOVE may leave a rest."""
+        return Code.TOO_LARGE if op == Op.REMOVE and result else Code.OK
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`, or a range of nodes, parents first."""

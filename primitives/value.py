@@ -8,6 +8,7 @@ from typing import Any
 from quorate.primitives import codec, entries
 from quorate.primitives.codec import encode_value, has_order, read_value
 from quorate.primitives.errors import Code, TooLarge
+from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision, to_ttl_ms
 from quorate.primitives.limits import VALUE_BYTES_MAX
 from quorate.primitives.map import Entry, find_order
@@ -149,6 +150,7 @@ class Value(WatchedHandle):
         If another client changes the value meanwhile, the function is called again; the value is set once. An
         error that the function raises is raised here, and nothing changes. Raises Unreadable as :meth:`get`
         does."""
+        not_in_transactions(self._port, "it reads and then writes: read first, and use replace()")
         while True:
             entry = await self.entry(read=LINEARIZABLE)
             new = function(default if entry is None else self._readable(entry.value))

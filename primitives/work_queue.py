@@ -10,7 +10,8 @@ from typing import Any, Final
 import anyio
 
 from quorate.primitives.codec import Value, encode_value, read_value
-from quorate.primitives.errors import Code, QuorateError, SessionLost
+from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import (
     LINEARIZABLE,
     ClientPort,
@@ -29,6 +30,7 @@ from quorate.primitives.pages import decode_series
 from quorate.primitives.position import Position
 from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import shown_name
 from quorate.primitives.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.watching import Watch, WatchedHandle
 from quorate.primitives.work_queue_machine import (
@@ -218,7 +220,7 @@ class Task(Held):
             self._ended = None
 
     def __repr__(self) -> str:
-        return f"<task {self.id} of {self._ref.name!r}, attempt {self.attempt}, {self.state}>"
+        return f"<task {self.id} of {shown_name(self._ref.name)}, attempt {self.attempt}, {self.state}>"
 
 
 class Work(Items[Task]):
@@ -362,6 +364,7 @@ class WorkQueue(WatchedHandle):
         while len(ids) < len(encoded):
             part = encoded[len(ids) : len(ids) + SUBMIT_MAX]
             part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
+            check_whole(self._port, len(part), len(encoded))
             lengths = [len(value) for value in part]
             answer = await self._port.command(self._ref, op, first + lengths, b"".join(part))
             start = _number(answer.result)
@@ -431,9 +434,10 @@ class WorkQueue(WatchedHandle):
         for task in given:
             if not isinstance(task, Task):
                 raise TypeError(f"complete_many takes the tasks that take() returned, not {task!r}")
-            is_here = (task._ref.namespace, task._ref.name) == (self.namespace, self.name)
+            is_here = (task._ref.namespace, task._ref.name) == (self.namespace, self._ref.name)
             if task._port is not self._port or not is_here:
                 raise ValueError(f"{task!r} was not taken from {self!r} by this client: call its complete()")
+        check_whole(self._port, MANY_MAX, len(given))
         completed: list[bool] = []
         for start in range(0, len(given), MANY_MAX):
             completed += await self._complete(given[start : start + MANY_MAX])
@@ -444,15 +448,19 @@ class WorkQueue(WatchedHandle):
         held = {at: task for at, task in enumerate(tasks) if task._begin_release()}
         args = [number for task in held.values() for number in (task.id, task.token)]
         try:
+            if len(held) < len(tasks) and self._port.gathering.step is not None:
+                raise self._port.gathering.step.unmet()
             if held:
                 answer = await self._port.command(self._ref, Op.COMPLETE_MANY, args, carry_on=True)
                 for task, is_completed in zip(held.values(), answer.result, strict=True):
                     task._is_taken = not is_completed
+                    if is_completed and answer.code != Code.OK:  # Its transaction has not taken effect.
+                        task._undo_release()
         except SessionLost:
             return [False] * len(tasks)
-        except QuorateError:
+        except Exception:
             for task in held.values():
-                task._released = False
+                task._undo_release()
             raise
         finally:
             for task in held.values():
@@ -530,7 +538,7 @@ class WorkQueue(WatchedHandle):
         while True:
             answer = await self._port.command(self._ref, Op.CLEAR_WAITING, [after, last])
             removed, after, last = CLEARING.unpack(answer.result)
-            total += removed
+            total += int(removed)
             if after == last:
                 return total
 

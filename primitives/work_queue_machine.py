@@ -414,6 +414,7 @@ class WorkQueueMachine(Machine):
             QueryOp.LIMITS: Operation("LIMITS"),
         },
         has_capacity=True, level=3,
+        once=(),
     )  # fmt: skip
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
@@ -427,6 +428,13 @@ class WorkQueueMachine(Machine):
         """Whether no task is available, or others wait."""
         state = state_of(view)
         return not tasks.available(view, state) or state.waiting > 0
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """COMPLETE_MANY needs all its tasks, and CLEAR_WAITING may leave a rest."""
+        if op == Op.CLEAR_WAITING:
+            _, after, last = CLEARING.unpack(result)
+            return Code.OK if after == last else Code.TOO_LARGE
+        return Code.CONDITION if op == Op.COMPLETE_MANY and not all(result) else Code.OK
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
         """Answers one of :class:`QueryOp`."""

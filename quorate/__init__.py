@@ -140,6 +140,9 @@ if TYPE_CHECKING:  # Type checkers read these lines; "as" exports a name.
     from quorate.primitives.sorted_map import Page as Page
     from quorate.primitives.sorted_map import SortedMap as SortedMap
     from quorate.primitives.sorted_set import SortedSet as SortedSet
+    from quorate.primitives.steps import NotApplied as NotApplied
+    from quorate.primitives.steps import Step as Step
+    from quorate.primitives.steps import step as step
     from quorate.primitives.tree import HasChildren as HasChildren
     from quorate.primitives.tree import NoParent as NoParent
     from quorate.primitives.tree import Tree as Tree
@@ -157,6 +160,7 @@ if TYPE_CHECKING:  # Type checkers read these lines; "as" exports a name.
     from quorate.router.client.client import Client as Client
     from quorate.router.client.client import Session as Session
     from quorate.router.client.client import connect as connect
+    from quorate.router.client.together import Together as Together
     from quorate.shards.node.embedding import embedded as embedded
     from quorate.shards.process.config import DirectoryInUse as DirectoryInUse
     from quorate.shards.process.config import NodeFailed as NodeFailed
@@ -175,11 +179,13 @@ _ELSEWHERE: Final = {
     "quorate.primitives.handle": ("LINEARIZABLE", "SEQUENTIAL", "Causal", "ReadLevel", "Stale"),
     "quorate.primitives.holding": ("Holder",),
     "quorate.primitives.position": ("Position",),
+    "quorate.primitives.steps": ("NotApplied", "Step", "step"),
     "quorate.primitives.unreadable": ("Unreadable",),
     "quorate.primitives.watch": ("Event",),
     "quorate.primitives.watching": ("Watch",),
     "quorate.router.certificates": ("Tls",),
     "quorate.router.client.client": ("Client", "Session", "connect"),
+    "quorate.router.client.together": ("Together",),
     "quorate.shards.process.config": ("DirectoryInUse", "NodeFailed", "StartError"),
     "quorate.shards.node.embedding": ("embedded",),
 }  # fmt: skip

@@ -14,6 +14,7 @@ from typing import Final
 from xxhash import xxh3_64_intdigest
 
 from quorate.primitives.ids import SLOTS, PrimitiveId, SlotId
+from quorate.primitives.together import SEPARATOR
 
 _PRIMITIVE: Final = struct.Struct(">HQ")
 
@@ -21,8 +22,11 @@ _PRIMITIVE: Final = struct.Struct(">HQ")
 def slot_of_name(salt: bytes, namespace: str, name: str) -> SlotId:
     """The slot of a name's catalog row, which also holds a primitive without partitions.
 
-    The routing key is the namespace, a zero byte and the name, both in NFC UTF-8.
+    The routing key is the namespace, a zero byte and the name, both in NFC UTF-8. Of names that lie together
+    it has only their key and the separator.
     """
+    if SEPARATOR in name:
+        name = name[: name.index(SEPARATOR) + 1]
     if not name.isascii():
         name = unicodedata.normalize("NFC", name)
     if not namespace.isascii():

@@ -10,6 +10,7 @@ import anyio
 
 from quorate.bench.world.tasks import Cancelled, Future
 from quorate.primitives.errors import Code, InvariantViolation, SessionLost
+from quorate.primitives.gathering import Gathering
 from quorate.primitives.handle import ReadLevel
 from quorate.primitives.ids import SlotId
 from quorate.primitives.position import Position
@@ -137,11 +138,14 @@ class SimWatch:
 class SimPort:
     def __init__(self, owner: Owner) -> None:
         self._owner = owner
+        self.gathering: Final = Gathering()
 
     async def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, deferred: bool = False, carry_on: bool = False,
     ) -> Answer:  # fmt: skip
+        if self.gathering.step is not None:
+            return await self.gathering.step.command(ref, op, args, body, deferred)
         pause = Future()
         owner = self._owner
         call = owner.core.command(
@@ -149,10 +153,22 @@ class SimPort:
             carry_on=carry_on,
             token=pause,
         )  # fmt: skip
+        return await self._answer(call, pause)
+
+    async def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Answer:
+        pause = Future()
+        call = self._owner.core.catalog.transact(self._owner.now_ms(), slot, body, grants=grants, token=pause)
+        return await self._answer(call, pause)
+
+    def forget(self, ref: Reference) -> None:
+        self._owner.core.catalog.forget(ref)
+
+    async def _answer(self, call: Call, pause: Future) -> Answer:
+        owner = self._owner
         answer = await self._outcome(call, pause)
         if answer is None:
             raise InvariantViolation(f"{call} ended without an answer or an error")
-        if deferred and not owner.core.is_granted(owner.now_ms(), call):
+        if call.deferred and not owner.core.is_granted(owner.now_ms(), call):
             raise SessionLost("the lease under which it was granted is lost")
         return answer
 
@@ -160,6 +176,8 @@ class SimPort:
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, read: ReadLevel | None = None,
     ) -> Answer | None:  # fmt: skip
+        if self.gathering.step is not None:
+            return await self.gathering.step.query(ref, op, args, body)
         pause = Future()
         owner = self._owner
         call = owner.core.query(
@@ -189,6 +207,8 @@ class SimPort:
         return None if await self.partitions(ref) is None else self._owner.core.position(ref)
 
     async def partitions(self, ref: Reference) -> int | None:
+        if self.gathering.step is not None:
+            return 0
         pause = Future()
         call = self._owner.core.resolve(self._owner.now_ms(), ref, token=pause)
         return ref.spread if await self._outcome(call, pause) is not None else None
@@ -196,6 +216,8 @@ class SimPort:
     async def spread(
         self, ref: Reference, keys: Sequence[bytes], *, create: bool = False
     ) -> list[tuple[int, list[int]]] | None:
+        if self.gathering.step is not None:
+            return [(0, list(range(len(keys))))]
         pause = Future()
         core = self._owner.core
         call = core.resolve(self._owner.now_ms(), ref, create=create, token=pause)

@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.ops.arguments import CommandLine, Positive, Seconds
 from quorate.ops.commands.typed import Commands, Option, usage_errors
-from quorate.ops.common import DEFAULTS, Common, checked_name
+from quorate.ops.common import NAMING, Naming
 from quorate.ops.exits import CONDITION, Failure, UsageError, one_line
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
@@ -26,7 +26,7 @@ app: Final = commands.app
 @app.command
 def run(
     name: str, /, *command: CommandLine, parties: Positive | None = None,
-    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Common = DEFAULTS,
+    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Wait for all parties, run COMMAND, and wait until the commands of all parties have ended.
 
@@ -53,7 +53,7 @@ def run(
     grace
         Time from TERM to KILL if the session is lost.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     if not command:
         raise UsageError("COMMAND is missing; usage: quorate barrier run NAME -- COMMAND ...")
 

@@ -9,7 +9,7 @@ from typing import Final
 from quorate.ops.arguments import CommandLine, Flag, KeyArgument, Positive, Seconds, ValueArgument
 from quorate.ops.commands.following import declare_watch
 from quorate.ops.commands.typed import Commands
-from quorate.ops.common import DEFAULTS, Common, checked_name
+from quorate.ops.common import NAMING, Naming
 from quorate.ops.exits import UsageError
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
@@ -29,7 +29,7 @@ _COLUMNS: Final = ("id", "metadata", Column("session"), "lost")
 def join(
     name: str, id: str, /, *command: CommandLine, metadata: str | None = None, text: Flag = False,
     session_timeout: Seconds = SESSION_TIMEOUT_S, stay: Seconds | None = None, grace: Seconds = GRACE_S,
-    common: Common = DEFAULTS,
+    common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Join a group, run COMMAND, and leave.
 
@@ -62,7 +62,7 @@ def join(
     grace
         Time from TERM to KILL if the membership is lost.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     if not command:
         raise UsageError("COMMAND is missing; usage: quorate client-group join NAME ID -- COMMAND ...")
     value = None if metadata is None else parse_value(metadata, as_text=text)

@@ -10,7 +10,7 @@ from typing import Final
 from quorate.ops.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.commands.following import follow
 from quorate.ops.commands.typed import Commands
-from quorate.ops.common import DEFAULTS, Common, checked_name
+from quorate.ops.common import DEFAULTS, NAMING, Common, Naming
 from quorate.ops.exits import UsageError
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
@@ -27,7 +27,7 @@ app: Final = commands.app
 @app.command
 def run(
     name: str, /, *command: CommandLine, data: str | None = None, text: Flag = False,
-    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Common = DEFAULTS,
+    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Wait to become the leader, run COMMAND, and resign.
 
@@ -55,7 +55,7 @@ def run(
     grace
         Time from TERM to KILL if the leadership is lost.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     if not command:
         raise UsageError("COMMAND is missing; usage: quorate election run NAME -- COMMAND ...")
     brought = socket.gethostname() if data is None else parse_value(data, as_text=text)

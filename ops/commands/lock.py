@@ -7,7 +7,7 @@ from typing import Annotated, Final
 
 from quorate.ops.arguments import CommandLine, Flag, Seconds
 from quorate.ops.commands.typed import Commands
-from quorate.ops.common import DEFAULTS, Common, checked_name
+from quorate.ops.common import NAMING, Naming
 from quorate.ops.exits import UsageError
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
@@ -26,7 +26,7 @@ def run(
     name: str, /, *command: CommandLine,
     also: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
     delay: Seconds | None = None, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
-    grace: Seconds = GRACE_S, common: Common = DEFAULTS,
+    grace: Seconds = GRACE_S, common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Acquire a lock, run COMMAND, and release the lock.
 
@@ -57,10 +57,10 @@ def run(
     grace
         Time from TERM to KILL if the lock is lost.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     if not command:
         raise UsageError("COMMAND is missing; usage: quorate lock run NAME -- COMMAND ...")
-    names = (name, *map(checked_name, also))
+    names = (name, *map(common.full_name, also))
 
     async def ask(client: Client) -> Held | None:
         lock = client.locks(*names, delay=delay) if also else client.lock(name, delay=delay)

@@ -7,10 +7,11 @@ from typing import Annotated, Any, Final
 
 from quorate.ops.arguments import FILLED, Flag, Positive, PrimitiveName
 from quorate.ops.commands.typed import usage_errors
-from quorate.ops.common import DEFAULTS, Common, administer, changing, checked_name, reading
+from quorate.ops.common import NAMING, Naming, administer, changing, reading
 from quorate.ops.exits import CONDITION, DONE, NOT_FOUND, Failure
 from quorate.ops.output import Answer, Column, first, met, write_result, write_rows, write_stream
 from quorate.ops.program import App, Parameter
+from quorate.primitives.together import SEPARATOR, shown_name
 from quorate.router.client.catalog import Listing
 from quorate.shards.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.monitoring.observer import claims_to, clients_of
@@ -22,15 +23,20 @@ _HOLDERS: Final = (
     "state", "session", Column("name", title="client"), Column("host"), Column("user"), Column("what"),
     Column("key"),
 )  # fmt: skip
-_COLUMNS: Final = ("name", "type", Column("partitions", lambda count: "pinned" if not count else str(count)))
+_COLUMNS: Final = (
+    Column("name", lambda name: name if SEPARATOR not in name else shown_name(name)), "type",
+    Column("partitions", lambda count: "pinned" if not count else str(count)),
+)  # fmt: skip
 
 
 @app.command
 async def ls(
     prefix: Annotated[PrimitiveName, FILLED] = "", /, *, type: TypeName = None, limit: Positive | None = None,
-    common: Common = DEFAULTS,
+    common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """List primitives by name, with their types and partitions.
+
+    The name of one that lies together with others is shown with their key. --together lists only these.
 
     Parameters
     ----------
@@ -43,13 +49,13 @@ async def ls(
     """
     async with reading(common) as client:
         with usage_errors():
-            found = first(client.primitives(prefix, type), limit)
+            found = first(client.primitives(prefix, type, together=common.together), limit)
             await write_stream(common.write, _COLUMNS, (_row(one) async for one in found))
     return DONE
 
 
 @app.command
-async def info(name: PrimitiveName, /, *, common: Common = DEFAULTS) -> int:
+async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
     """Print a primitive's type, size, partitions and groups.
 
     Exit code 3: the name does not exist.
@@ -59,7 +65,7 @@ async def info(name: PrimitiveName, /, *, common: Common = DEFAULTS) -> int:
     name
         The primitive's name.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     async with reading(common) as client:
         description = await client.admin("primitive-info", name)
         if description is None:
@@ -78,7 +84,7 @@ async def info(name: PrimitiveName, /, *, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def holders(name: PrimitiveName, /, *, common: Common = DEFAULTS) -> int:
+async def holders(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
     """Print which clients hold a lock, a permit or an election, and which wait for it, in their order.
 
     For a map, these are the locks of its keys. If a client hangs, `quorate session end SESSION` ends its
@@ -89,7 +95,7 @@ async def holders(name: PrimitiveName, /, *, common: Common = DEFAULTS) -> int:
     name
         The primitive's name.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     ids = SessionIds()
     async with reading(common) as client:
         description = await administer(client, "primitive-info", name)
@@ -109,7 +115,7 @@ async def holders(name: PrimitiveName, /, *, common: Common = DEFAULTS) -> int:
 
 
 @app.command
-async def delete(name: PrimitiveName, /, *, yes: Flag = False, common: Common = DEFAULTS) -> int:
+async def delete(name: PrimitiveName, /, *, yes: Flag = False, common: Naming = NAMING) -> int:
     """Delete a primitive and everything in it.
 
     At a terminal it asks first. Exit code 3: the name does not exist. 4: you answered no.
@@ -121,13 +127,13 @@ async def delete(name: PrimitiveName, /, *, yes: Flag = False, common: Common = 
     yes
         Do not ask for confirmation.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     if not yes:
         async with reading(common) as client:
             description = await client.admin("primitive-info", name)
         if description is None:
             return NOT_FOUND
-        if not _confirmed(f"Delete the {description['type']} {name!r} and everything in it?"):
+        if not _confirmed(f"Delete the {description['type']} {shown_name(name)} and everything in it?"):
             raise Failure("nothing was deleted", CONDITION)
     async with changing(common) as client:
         description = await client.admin("primitive-info", name)
@@ -145,4 +151,5 @@ def _confirmed(question: str) -> bool:
 
 
 def _row(one: Listing) -> dict[str, Any]:
-    return {"name": one.name, "type": one.type, "partitions": one.partitions}
+    row = {"name": one.name, "type": one.type, "partitions": one.partitions}
+    return row if one.together is None else {**row, "together": one.together, "own_name": one.own_name}

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.ops.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.commands.typed import Commands
-from quorate.ops.common import DEFAULTS, Common, checked_name
+from quorate.ops.common import NAMING, Naming
 from quorate.ops.exits import UsageError
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
@@ -22,7 +22,7 @@ app: Final = commands.app
 @app.command
 def read(
     name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
-    grace: Seconds = GRACE_S, common: Common = DEFAULTS,
+    grace: Seconds = GRACE_S, common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Acquire a lock for reading, together with other readers, run COMMAND, and release the lock.
 
@@ -49,7 +49,7 @@ def read(
 @app.command
 def write(
     name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
-    grace: Seconds = GRACE_S, common: Common = DEFAULTS,
+    grace: Seconds = GRACE_S, common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Acquire a lock for writing, alone, run COMMAND, and release the lock.
 
@@ -74,10 +74,10 @@ def write(
 
 
 def _run(
-    how: str, name: str, command: Sequence[str], common: Common, *, no_wait: bool, session_timeout: float,
+    how: str, name: str, command: Sequence[str], common: Naming, *, no_wait: bool, session_timeout: float,
     grace: float,
 ) -> int:  # fmt: skip
-    name = checked_name(name)
+    name = common.full_name(name)
     if not command:
         raise UsageError(f"COMMAND is missing; usage: quorate read-write-lock {how} NAME -- COMMAND ...")
 

@@ -9,6 +9,7 @@ from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
 from quorate.ops.exits import DONE, NOT_FOUND
 from quorate.ops.output import Answer, Column, write_result, write_rows
 from quorate.ops.program import App, Group, Parameter
+from quorate.primitives.together import SEPARATOR, shown_name
 
 app: Final = App("role", help="Roles: what users may read, write and administer.")
 
@@ -33,7 +34,8 @@ async def set_(
     role: RoleName, right: Literal["read", "write", "admin", "none"], /, *, namespace: str | None = None,
     type: Annotated[str | None, FILLED] = None,
     prefix: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
-    name: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None, common: Common = DEFAULTS,
+    name: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
+    together: Annotated[str | None, FILLED, Parameter(metavar="KEY")] = None, common: Common = DEFAULTS,
 ) -> int:  # fmt: skip
     """Set a right of a role. Without options it is for everything; each option narrows it.
 
@@ -54,8 +56,11 @@ async def set_(
         Only for names that begin with this.
     name
         Only for the primitive of this name.
+    together
+        Only for primitives that lie together under this key; --prefix and --name choose among them.
     """
-    arguments = [namespace, type or "", name or prefix or "", name is None]
+    key = "" if together is None else together + SEPARATOR
+    arguments = [namespace, type or "", key + (name or prefix or ""), name is None]
     async with changing(common) as client:
         answer = await administer(client, "role-set", role, right, *arguments)
     return await write_result(common.write, Answer(answer))
@@ -72,7 +77,9 @@ async def ls(*, common: Common = DEFAULTS) -> int:
 
 def _names(grant: dict[str, Any]) -> str:
     if grant["name"] is not None:
-        return str(grant["name"])
+        return shown_name(grant["name"]) if SEPARATOR in grant["name"] else str(grant["name"])
+    if SEPARATOR in grant["prefix"]:
+        return shown_name(f"{grant['prefix']}…")
     return f"{grant['prefix']}…" if grant["prefix"] else "(all)"
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.ops.arguments import CommandLine, Flag, Positive, Seconds
 from quorate.ops.commands.typed import Commands, usage_errors
-from quorate.ops.common import DEFAULTS, Common, checked_name
+from quorate.ops.common import NAMING, Naming
 from quorate.ops.exits import UsageError
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
@@ -22,7 +22,7 @@ app: Final = commands.app
 def run(
     name: str, /, *command: CommandLine, permits: Positive | None = None, count: Positive = 1,
     no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S,
-    common: Common = DEFAULTS,
+    common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Take a permit, run COMMAND, and release the permit.
 
@@ -53,7 +53,7 @@ def run(
     grace
         Time from TERM to KILL if the permit is lost.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     if not command:
         raise UsageError("COMMAND is missing; usage: quorate semaphore run NAME -- COMMAND ...")
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorate.ops.arguments import Flag, KeyKind, PrimitiveName, Ranges, Whole
 from quorate.ops.commands.changes import UNFINISHED_MOVES, changing_slowly, until_slots_rest
-from quorate.ops.common import DEFAULTS, Common, administer, changing, checked_name, reading
+from quorate.ops.common import DEFAULTS, NAMING, Common, Naming, administer, changing, reading
 from quorate.ops.exits import DONE, NOT_FOUND
 from quorate.ops.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.program import App
@@ -47,7 +47,7 @@ async def map_(*, ranges: Flag = False, common: Common = DEFAULTS) -> int:
 
 @app.command
 async def locate(
-    name: PrimitiveName, key: str | None = None, /, *, key_as: KeyKind = "text", common: Common = DEFAULTS
+    name: PrimitiveName, key: str | None = None, /, *, key_as: KeyKind = "text", common: Naming = NAMING
 ) -> int:
     """Print the slots, groups and nodes that hold a primitive, or one of its keys.
 
@@ -62,7 +62,7 @@ async def locate(
     key_as
         Type of KEY: text, a 64-bit integer, or bytes in hexadecimal.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     wanted = None if key is None else parse_key(key, key_as)
     async with reading(common) as client:
         info = await client.admin("primitive-info", name)

@@ -20,10 +20,21 @@ from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass, replace
 from inspect import Parameter as Declared
 from inspect import Signature, cleandoc, signature
-from typing import Annotated, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, get_args, get_type_hints
+from typing import (
+    Annotated,
+    Any,
+    Concatenate,
+    Final,
+    Generic,
+    NamedTuple,
+    ParamSpec,
+    TypeVar,
+    get_args,
+    get_type_hints,
+)
 
 from quorate.ops.arguments import Flag, KeyKind, Meaning, Positive, ReadOption, ValueKind
-from quorate.ops.common import DEFAULTS, Common, changing, checked_name, following, reading, waiting
+from quorate.ops.common import NAMING, Common, Naming, changing, following, reading, waiting
 from quorate.ops.exits import BROKEN_PIPE, FAILED, NOT_FOUND, Failure, UsageError, leaf, one_line
 from quorate.ops.output import Answer, Format, Result, tell_position, write_one, write_result
 from quorate.ops.program import App, Lazily, Parameter
@@ -75,7 +86,7 @@ _MEANT: Final = (
     (_KEY_AS, (Meaning.KEY, Meaning.ELEMENT)),
 )  # fmt: skip
 """Options that a command has if one of its arguments has one of these meanings."""
-_COMMON: Final = Option("common", Common, DEFAULTS, "")
+_COMMON: Final = Option("common", Naming, NAMING, "")
 
 
 SPREAD: Final = (
@@ -137,7 +148,7 @@ class Commands(Generic[H]):
         self, body: Body[H, P], reach: Reach, more: tuple[Option, ...], text: str
     ) -> Body[H, P]:
         def make() -> Callable[..., Awaitable[int]]:
-            return _Command(self, body, reach, more).function(text)
+            return TypedCommand(self, body, reach, more).function(text)
 
         self.app.command(Lazily(make, body.__name__, body.__doc__))
         return body
@@ -155,7 +166,16 @@ def _write_change(format: Format, answer: Answer) -> int:
     return answer.code
 
 
-class _Command:
+class Parsed(NamedTuple):
+    """A command of a type with its arguments."""
+
+    open_handle: Callable[[Client], Handle]
+    call: Callable[[Handle], Awaitable[Outcome]]
+    options: dict[str, Any]
+    """Those that the command has without declaring them."""
+
+
+class TypedCommand:
     """The command made from ``body``: it takes a name in place of the handle, and has the options of its kind
     after the declared ones."""
 
@@ -181,23 +201,38 @@ class _Command:
         values = [option for option, meanings in _MEANT if any(one in kinds for one in meanings)]
         self.options: Final = [*values, *more, _COMMON]
 
-    async def run(self, name: str, given: tuple[Any, ...], named: dict[str, Any]) -> int:
-        """Runs the command with its typed arguments. Returns the exit code."""
-        name = checked_name(name)
+    def parse(self, name: str, given: tuple[Any, ...], named: dict[str, Any]) -> Parsed:
+        """Makes values of the typed arguments. Raises UsageError."""
         extra = {option.name: named.pop(option.name, option.default) for option in self.options}
+        common: Naming = extra["common"]
+        name = common.full_name(name)
         bound = self._bare.bind(*given, **named)
         bound.apply_defaults()
         self._check_input(bound.arguments, extra)
         for one in self._declared:
             given_text = bound.arguments[one.name]
             bound.arguments[one.name] = _meant(one, self._meanings[one.name], given_text, extra)
-        common: Common = extra["common"]
         named = {**bound.kwargs, "common": common} if self._wants_common else bound.kwargs
         opened = {option: extra[option] for option in self._opening if extra[option] is not None}
+        read = extra.get("read", LINEARIZABLE)
+        return Parsed(
+            lambda client: client.open(self._type, name, read=read, **opened),
+            lambda handle: self._body(handle, *bound.args, **named), extra,
+        )  # fmt: skip
+
+    @property
+    def returns_at_once(self) -> bool:
+        """Whether it neither waits for other clients nor runs until it is interrupted."""
+        return self._reach is reading or self._reach is changing
+
+    async def run(self, name: str, given: tuple[Any, ...], named: dict[str, Any]) -> int:
+        """Runs the command with its typed arguments. Returns the exit code."""
+        open_handle, call, extra = self.parse(name, given, named)
+        common: Common = extra["common"]
         async with self._reach(common) as client:
             with usage_errors():
-                handle = client.open(self._type, name, read=extra.get("read", LINEARIZABLE), **opened)
-                outcome = await self._body(handle, *bound.args, **named)
+                handle = open_handle(client)
+                outcome = await call(handle)
                 if extra.get("show_position"):
                     outcome = _with_position(common, outcome, await handle.position())
                 if outcome is None or isinstance(outcome, int):
@@ -231,6 +266,7 @@ class _Command:
         run.__annotations__ = {one.name: one.annotation for one in parameters}
         run.__doc__ = _documented(self._body.__doc__ or "", helps)
         run.__name__ = self._body.__name__
+        run.typed = self  # type: ignore[attr-defined]  # For `quorate transact`.
         return run
 
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from quorate.ops.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
 from quorate.ops.commands.following import declare_watch
 from quorate.ops.commands.typed import Commands, Option, declare_size
-from quorate.ops.common import DEFAULTS, Common, checked_name
+from quorate.ops.common import NAMING, Naming
 from quorate.ops.exits import Failure, UsageError
 from quorate.ops.jobs.child import GRACE_S
 from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
@@ -61,7 +61,7 @@ _VARIABLE_BYTES_MAX: Final = 100_000
 @app.command
 def run(
     name: str, /, *command: CommandLine, retry_in: Seconds = 1.0,
-    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Common = DEFAULTS,
+    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
 ) -> int:  # fmt: skip
     """Take a task, and run COMMAND with it.
 
@@ -91,7 +91,7 @@ def run(
     grace
         Time from TERM to KILL if the task is lost.
     """
-    name = checked_name(name)
+    name = common.full_name(name)
     if not command:
         raise UsageError("COMMAND is missing; usage: quorate work-queue run NAME -- COMMAND ...")
     job = Job()

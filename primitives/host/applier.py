@@ -38,6 +38,7 @@ from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS, Session, Se
 from quorate.primitives.host.slots import DueTimer, Frozen, Slots
 from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
+from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.limits import ANSWERS_STORED_MAX, ROWS_A_COMMAND_MAX, SESSIONS_A_GROUP_MAX
 from quorate.primitives.machine import Machine
@@ -172,8 +173,9 @@ class Applier:
         self._execution: Final = Execution(
             self._context, self._tables, self._sessions, self._histories, self.comparing
         )
+        transactions = Transactions(self._execution, self._instances, self._tables)
         self._commands: Final = Commands(
-            self._execution, self._sessions, self._instances, slots, limits.answers_stored_max
+            self._execution, self._sessions, self._instances, slots, transactions, limits.answers_stored_max
         )
         self._ending: Final = Ending(
             self._sessions, self._instances, self._tables, limits.rows_a_command_max, self._execution, slots

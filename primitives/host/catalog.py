@@ -20,6 +20,7 @@ from quorate.primitives.arguments import indefinite
 from quorate.primitives.codec import check_name, check_namespace, pack, unpack
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.host.layout import after
+from quorate.primitives.host.levels import LEVEL_OF_TRANSACTIONS
 from quorate.primitives.ids import CATALOG_ID, Revision, SlotId
 from quorate.primitives.limits import (
     ARGUMENT_BYTES_MAX,
@@ -30,6 +31,7 @@ from quorate.primitives.limits import (
 )
 from quorate.primitives.machine import OK, CatalogContext, Context, Machine, Result, TableView, View
 from quorate.primitives.records import U32, U64, Query, Read, Type
+from quorate.primitives.together import SEPARATOR, check_full_name, shown_name
 
 NAMES: Final = 0
 """Namespace, a zero byte and name → :class:`Found`."""
@@ -78,6 +80,9 @@ class CatalogOp:
     NAME: Final = 6
     """A query, ``[revision]``: the name of the primitive with this id, also while it is being deleted; see
     :func:`decode_name`. ``CONDITION`` if there is none."""
+    TRANSACT: Final = 7
+    """A command, ``[]``, with calls to primitives of the slot as its body; see ``transaction_records``. The
+    host executes it, not the catalog's state machine."""
 
 
 class Found(NamedTuple):
@@ -196,7 +201,7 @@ class CatalogMachine(Machine):
         names = view.view(NAMES)
         row: bytes | None = None
         if op == CatalogOp.LOOKUP:
-            key = _name_key(args)
+            key = _name_key(args, LEVEL_OF_TRANSACTIONS)
             if isinstance(key, str):
                 return Code.BAD_REQUEST, key.encode(errors="replace")
             row = names.get(key)
@@ -265,13 +270,15 @@ class CatalogMachine(Machine):
     def _create(self, ctx: CatalogContext, args: list[Any], body: bytes) -> Result:
         if len(args) != 5:
             return Code.BAD_REQUEST, _FORM
-        key = _name_key(args[:2])
+        key = _name_key(args[:2], ctx.level)
         if isinstance(key, str):
             return Code.BAD_REQUEST, key.encode(errors="replace")
         name, type_, partitions, has_config = args[1:]
         if partitions is None:
             partitions = PARTITIONS_DEFAULT
         if type(partitions) is not int or not 0 <= partitions <= PARTITIONS_MAX:
+            return Code.BAD_REQUEST, b"partitions out of range"
+        if partitions and SEPARATOR in name:
             return Code.BAD_REQUEST, b"partitions out of range"
         if type(type_) is not int or type(has_config) is not bool:
             return Code.BAD_REQUEST, _FORM
@@ -293,7 +300,7 @@ class CatalogMachine(Machine):
     def _delete(self, ctx: CatalogContext, args: list[Any]) -> Result:
         if len(args) != 3 or type(args[2]) is not int:
             return Code.BAD_REQUEST, _FORM
-        key = _name_key(args[:2])
+        key = _name_key(args[:2], ctx.level)
         if isinstance(key, str):
             return Code.BAD_REQUEST, key.encode(errors="replace")
         row = ctx.table(NAMES).get(key)
@@ -318,7 +325,7 @@ class CatalogMachine(Machine):
 _FORM: Final = b"not of the operation's form"
 
 
-def _name_key(args: list[Any]) -> bytes | str:
+def _name_key(args: list[Any], level: int) -> bytes | str:
     """Returns the key of ``[namespace, name]``, or a message that says what is wrong with them."""
     if len(args) != 2:
         return _FORM.decode()
@@ -326,7 +333,8 @@ def _name_key(args: list[Any]) -> bytes | str:
     if type(namespace) is not str or type(name) is not str:
         return _FORM.decode()
     try:
-        if check_namespace(namespace) != namespace or check_name(name) != name:
+        check = check_full_name if level >= LEVEL_OF_TRANSACTIONS else check_name
+        if check_namespace(namespace) != namespace or check(name) != name:
             return "a name that is not in NFC"
     except (ValueError, TooLarge) as error:
         return str(error)
@@ -372,7 +380,7 @@ def _mismatch(ctx: CatalogContext, name: str, found: int, asked: int) -> Result:
 
 def mismatch_text(name: str, found: str, asked: str) -> str:
     """The message for a name that belongs to a primitive of another type."""
-    return f"{name!r} exists as {indefinite(found)}, not as {indefinite(asked)}"
+    return f"{shown_name(name)} exists as {indefinite(found)}, not as {indefinite(asked)}"
 
 
 def _list(names: TableView, args: list[Any]) -> Result:

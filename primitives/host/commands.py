@@ -5,12 +5,15 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import PLAIN, WAITER
 from quorate.primitives.host.deduplication import DeduplicationTable, Target
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instance, Instances
+from quorate.primitives.host.levels import LEVEL_OF_TRANSACTIONS
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
+from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.limits import BATCH_ANSWER_BYTES_MAX
 from quorate.primitives.records import (
     ANSWER_HEADER,
@@ -22,18 +25,20 @@ from quorate.primitives.records import (
     encode_batch_answer,
     encode_batch_ok,
 )
+from quorate.primitives.transaction_records import APPLIED
 
 
 class Commands:
     """Applies commands."""
 
     __slots__ = ("_alive", "_answers_stored_max", "_epochs", "_execution", "_instances", "_original",
-                 "_sessions")  # fmt: skip
+                 "_sessions", "_transactions")  # fmt: skip
 
     def __init__(
         self, execution: Execution, sessions: SessionTable, instances: Instances, slots: Slots,
-        answers_stored_max: int,
+        transactions: Transactions, answers_stored_max: int,
     ) -> None:  # fmt: skip
+        self._transactions: Final = transactions
         self._execution: Final = execution
         self._sessions: Final = sessions
         self._alive: Final = sessions.alive
@@ -80,6 +85,8 @@ class Commands:
             if instance is None or instance.type != type_:
                 code = Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH
                 answer = self._refusal(code)
+            elif type_ == Type.CATALOG and op == CatalogOp.TRANSACT and self._has_transactions:
+                code, answer = self._transactions.apply(instance, dedup.session, sequence, body)
             else:
                 code, answer = self._execution.apply(instance, dedup.session, sequence, op, args, body)
         dedup.last = sequence
@@ -90,6 +97,10 @@ class Commands:
         if self._execution.context.resolved:
             self._execution.settle()
         return None if code == Code.PENDING else answer
+
+    @property
+    def _has_transactions(self) -> bool:
+        return self._execution.context.level >= LEVEL_OF_TRANSACTIONS
 
     def apply_batch(self, batch: CommandBatch) -> bytes:
         """Applies a batch and returns its answer. Each command uses a revision and is applied as by
@@ -210,8 +221,11 @@ class Commands:
         instance = self._instances.find(target)
         code, answer = Code.OK, self._refusal(Code.OK)
         if instance is not None:
+            withdraw: Any = instance.machine.withdraw
+            if instance.type == Type.CATALOG and granted is not None and granted.startswith(APPLIED):
+                withdraw = self._transactions.withdraw
             code, answer = self._execution.execute(
-                instance, dedup.session, sequence, instance.machine.withdraw, waiter, granted
+                instance, dedup.session, sequence, withdraw, waiter, granted
             )
         if code < Code.SESSION_LOST:
             withdrawn = self._refusal(Code.WITHDRAWN)

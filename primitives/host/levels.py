@@ -19,6 +19,8 @@ LEVEL_OF_ENTRIES: Final = 5
 """From this level on, entries carry it."""
 LEVEL_OF_SUCCESSION: Final = 6
 """From this level on, a partitioned primitive goes on above all revisions of its deleted namesakes."""
+LEVEL_OF_TRANSACTIONS: Final = 7
+"""From this level on there are names that lie together, and transactions."""
 
 
 class Levels:

@@ -12,7 +12,8 @@ from typing import Any, Final
 from quorate.primitives.arguments import indefinite
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.limits import INT_MAX, PARTITIONS_MAX
+from quorate.primitives.host.levels import LEVEL_OF_TRANSACTIONS
+from quorate.primitives.limits import INT_MAX, PARTITIONS_MAX, REQUEST_BYTES_MAX
 from quorate.primitives.operations import (
     Body,
     Boolean,
@@ -37,6 +38,7 @@ from quorate.primitives.records import (
     decode_record,
 )
 from quorate.primitives.registry import machines
+from quorate.primitives.together import SEPARATOR
 
 
 class _Create(Operation):
@@ -55,6 +57,9 @@ class _Create(Operation):
         noun = indefinite(NAMES[type_])
         if partitions != 0 and not described.partitioned:
             raise Refused(Code.BAD_REQUEST, f"partitions is {shown(partitions)}; expected 0 for {noun}")
+        if partitions != 0 and SEPARATOR in args[1]:
+            text = f"partitions is {shown(partitions)}; expected 0 for a name that lies together with others"
+            raise Refused(Code.BAD_REQUEST, text)
         if not body or described.has_class:
             return  # Leaders check that all nodes have the class; see ``shards/group/admission.py``.
         if not described.has_capacity:
@@ -79,6 +84,11 @@ _CATALOG: Final = Operations({
         Boolean("has configuration"), body=Body.CONFIGURATION, deferred=True, space=Space.TAKES,
     ),
     CatalogOp.DELETE: Operation("DELETE", _NAMESPACE, _NAME, _TYPE, deferred=True, space=Space.FREES),
+    # Its reply is never deferred, but like such a command it needs a record of its own, and can be withdrawn.
+    CatalogOp.TRANSACT: Operation(
+        "TRANSACT", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX, deferred=True, space=Space.NEEDED,
+        level=LEVEL_OF_TRANSACTIONS,
+    ),
 }, {
     CatalogOp.LOOKUP: Operation("LOOKUP", _NAMESPACE, _NAME),
     CatalogOp.LOOKUP_ID: Operation("LOOKUP_ID", Number("revision")),
@@ -130,11 +140,15 @@ def query(type: int, op: int) -> Operation:
 def check_level(level: int, type: int, op: int, args: list[Any]) -> None:
     """Raises :class:`Refused` for a command that needs a higher level than ``level``, the cluster's."""
     needed = _level_of(type, op, args)
-    if type == Type.CATALOG and op == CatalogOp.CREATE:
-        type = args[2]
     if needed > level:
+        if type == Type.CATALOG and op == CatalogOp.TRANSACT:
+            what = "a transaction"
+        elif type == Type.CATALOG and _lies_together(args):
+            what = "a name that lies together with others"
+        else:
+            what = indefinite(NAMES[args[2] if type == Type.CATALOG and op == CatalogOp.CREATE else type])
         text = (
-            f"{indefinite(NAMES[type])} needs level {needed} for this, and the cluster has level {level}: "
+            f"{what} needs level {needed} for this, and the cluster has level {level}: "
             "upgrade all nodes, then run `quorate cluster upgrade`"
         )
         raise Refused(Code.UPGRADE_NEEDED, text)
@@ -146,6 +160,8 @@ def _level_of(type: int, op: int, args: list[Any]) -> int:
     if described is None or operation is None:
         return 1
     needed = max(described.level, operation.level_of(args))
+    if type == Type.CATALOG and _lies_together(args):
+        needed = max(needed, LEVEL_OF_TRANSACTIONS)
     if type == Type.CATALOG and op == CatalogOp.CREATE and len(args) > 2 and isinstance(args[2], int):
         created = OPERATIONS.get(args[2])
         if created is not None and created.level > needed:
@@ -153,12 +169,17 @@ def _level_of(type: int, op: int, args: list[Any]) -> int:
     return needed
 
 
+def _lies_together(args: list[Any]) -> bool:
+    """Whether a command on a name, whose arguments may be wrong, names one with a key."""
+    return len(args) > 1 and type(args[1]) is str and SEPARATOR in args[1]
+
+
 _TYPE_AT: Final = COMMAND_HEADER.size - struct.calcsize(">BBHH")
 """The offset of the type in a command or a batch. The operation follows."""
 _LATER: Final = frozenset({
     key for key, operation in _COMMANDS.items()
     if max(OPERATIONS[key >> 8].level, operation.level, operation.later_level) > 1
-} | {Type.CATALOG << 8 | CatalogOp.CREATE})  # fmt: skip
+} | {Type.CATALOG << 8 | CatalogOp.CREATE, Type.CATALOG << 8 | CatalogOp.DELETE})  # fmt: skip
 """The commands that may need more than the lowest level, numbered as in ``_COMMANDS``."""
 
 

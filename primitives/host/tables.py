@@ -153,6 +153,13 @@ class Tables:
         self._rows_left = self._host_left = 0
         self._scans_left = _UNBOUNDED
 
+    def renew(self) -> int:
+        """Lets the next call under the same savepoint write as many rows as a command. Returns how many the
+        last one wrote."""
+        written = self.written()
+        self._rows_left, self._host_left = self._rows_max, self._host_max
+        return written
+
     def used(self) -> int:
         """The number of state machines' rows written since :meth:`begin`."""
         return self._rows_max - self._rows_left

@@ -27,6 +27,7 @@ from quorate.router.client.client import Client
 from quorate.router.client.deliveries import DELIVERY, Delivery
 from quorate.router.client.driver import leave_to_parent
 from quorate.router.client.openers import Openers
+from quorate.router.client.together import Together
 from quorate.router.session.node_requests import unreachable
 
 CLOSED: Final = "the client is closed"
@@ -196,6 +197,10 @@ class Opening(Openers):
     def __init__(self, connection: Connection, namespace: str) -> None:
         super().__init__(namespace)
         self._connection: Final = connection
+
+    def together(self, key: str, *, namespace: str | None = None) -> Together:
+        """Like the client's."""
+        return Together(self, key, namespace)
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._connection.client, name)

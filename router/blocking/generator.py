@@ -108,7 +108,7 @@ class Writer:
         others = sorted(by_module.keys() - set(ours))
         lines = [import_line(module, by_module[module]) for module in others] + [""]
         lines += [import_line(module, by_module[module]) for module in ours]
-        names = sorted({*self.classes, *self._by_hand} - {"ClientBase", "Openers", "Remote"})
+        names = sorted({*self.classes, *self._by_hand} - {"ClientBase", "Openers", "Remote", "Transacting"})
         listed = textwrap.fill(", ".join(f'"{name}"' for name in names), WIDTH - 4, initial_indent="    ",
                                subsequent_indent="    ")  # fmt: skip
         everything = f"__all__ = [\n{listed},\n]  # fmt: skip\n"

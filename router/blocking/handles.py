@@ -29,7 +29,16 @@ from quorate.primitives.read_write_lock import ReadWriteHolder
 from quorate.primitives.semaphore import PermitCounts, PermitHolder
 from quorate.primitives.watch import BUFFER_BYTES
 from quorate.primitives.work_queue import TaskInfo, WorkLimits, WorkStats
-from quorate.router.blocking.remote import Acquirer, ClientBase, Entering, Held, Items, Remote, Watch
+from quorate.router.blocking.remote import (
+    Acquirer,
+    ClientBase,
+    Entering,
+    Held,
+    Items,
+    Remote,
+    Transacting,
+    Watch,
+)
 from quorate.router.client.catalog import Listing
 from quorate.router.shardmap import ShardMap
 
@@ -38,12 +47,12 @@ __all__ = [
     "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock", "KeyedHandle",
     "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map", "Membership", "Multimap",
     "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Round", "Semaphore", "Session", "Set",
-    "SortedMap", "SortedSet", "Task", "Term", "Tree", "Value", "Watch", "Work", "WorkQueue", "WriteGrant",
-    "WriteLock",
+    "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree", "Value", "Watch", "Work", "WorkQueue",
+    "WriteGrant", "WriteLock",
 ]  # fmt: skip
 
 
-class Openers(Remote):
+class Openers(Transacting):
     """Returns handles without any communication; the first write creates the primitive. ``namespace``
     defaults to the client's.
     """
@@ -237,6 +246,14 @@ class Client(Openers, ClientBase):
         """
         return self._find().failures
 
+    def together(self, key: str, *, namespace: str | None = None) -> Together:
+        """Opens the primitives of ``key``, such as a customer or a shop. They lie in one slot, and move as a
+        whole, so :meth:`transact` can change them at once. Different keys are spread over all groups.
+
+        A key is a text like a name. Both together have at most 511 bytes.
+        """
+        return self._open("together", key, namespace=namespace)
+
     def locks(self, *names: str, namespace: str | None = None, delay: float | None = None) -> Locks:
         """The locks ``names``, to hold all of them or none; see :class:`Locks`.
         ``delay`` is as for :meth:`lock`.
@@ -251,7 +268,7 @@ class Client(Openers, ClientBase):
 
     def primitives(
         self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
-        timeout: float | None = None
+        together: str | None = None, timeout: float | None = None
     ) -> Items[Listing]:  # fmt: skip
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
         ``partitions``.
@@ -259,9 +276,13 @@ class Client(Openers, ClientBase):
         ``prefix`` selects names that begin with it, and ``type`` a single type, such as ``"map"``. Names are
         fetched in pages, so changes during the listing may be missing.
 
+        ``together`` selects the primitives of that key. The ``name`` of such a primitive begins with its key
+        and the character U+001F, and the client opens it by that name, too. ``together`` and ``own_name`` of
+        an item have the two parts.
+
         Raises ValueError for an unknown type.
         """
-        return self._iterate(timeout, "primitives", prefix, type, namespace=namespace)
+        return self._iterate(timeout, "primitives", prefix, type, namespace=namespace, together=together)
 
     def status(self, *, hashes: bool = False, timeout: float | None = None) -> Mapping[str, Any]:
         """Returns what a connected node reports about itself, the cluster and its groups. Waits for a node.
@@ -310,6 +331,11 @@ class Handle(Remote):
     def name(self) -> str:
         """The primitive's name, in NFC."""
         return self._find().name
+
+    @property
+    def together(self) -> str | None:
+        """The key of the primitives that it lies together with, or None."""
+        return self._find().together
 
     @property
     def namespace(self) -> str:
@@ -3233,6 +3259,24 @@ class Session(Remote):
         For tests of programs.
         """
         return self._perform("lose")
+
+
+class Together(Openers):
+    """Opens primitives that lie together, so that :meth:`transact` can change them at once; see
+    :meth:`Client.together`.
+
+    Each key has names of its own: ``client.together("shop 17").map("stock")`` is neither the map of another
+    shop nor ``client.map("stock")``. These primitives have no partitions.
+    """
+
+    @property
+    def key(self) -> str:
+        """What the primitives have in common, in NFC."""
+        return self._find().key
+
+    def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
+        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        return self._open("open", type_name, name, namespace=namespace, **options)
 
 
 class HeldLocks(Held):

@@ -9,20 +9,28 @@ from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager
 from copy import copy
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, ParamSpec, Self, TypeVar, overload
 from weakref import finalize
 
 import trio
 
 from quorate.primitives import holding
+from quorate.primitives.gathering import Gathering
 from quorate.primitives.handle import LeaseState
 from quorate.primitives.position import Position
+from quorate.primitives.steps import Step, to_step
 from quorate.primitives.watch import Event
 from quorate.router.blocking.blocks import Block, Feed
 from quorate.router.blocking.connection import Call, Connection, Opening, Sessions, check_timeout
 
 P = ParamSpec("P")
 T = TypeVar("T")
+A = TypeVar("A")
+B = TypeVar("B")
+C = TypeVar("C")
+D = TypeVar("D")
+E = TypeVar("E")
+F = TypeVar("F")
 H = TypeVar("H", bound="Held")
 
 Path = Callable[[Opening], Any]
@@ -161,6 +169,7 @@ class _Here(Opening):
     ) -> None:
         super().__init__(connection, namespace)
         self._what: Final = what
+        self.gathering: Final = Gathering()  # The client's own belongs to the client's thread.
         self._end: Final = None if timeout is None else time.monotonic() + timeout
 
     def __getattr__(self, name: str) -> Any:
@@ -551,6 +560,67 @@ class Watch(Items[Event]):
 
 
 # --- The client ---------------------------------------------------------------------------------------
+
+
+class Transacting(Remote):
+    """Changes several primitives at once."""
+
+    @overload
+    def transact(self, a: Step[A], /, *, timeout: float | None = None) -> tuple[A]: ...
+    @overload
+    def transact(self, a: Step[A], b: Step[B], /, *, timeout: float | None = None) -> tuple[A, B]: ...
+    @overload
+    def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], /, *, timeout: float | None = None
+    ) -> tuple[A, B, C]: ...
+    @overload
+    def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], /, *, timeout: float | None = None
+    ) -> tuple[A, B, C, D]: ...
+    @overload
+    def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], /, *, timeout: float | None = None
+    ) -> tuple[A, B, C, D, E]: ...
+    @overload
+    def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], f: Step[F], /, *,
+        timeout: float | None = None,
+    ) -> tuple[A, B, C, D, E, F]: ...
+    @overload
+    def transact(
+        self, *steps: Step[Any] | tuple[Any, ...], timeout: float | None = None
+    ) -> tuple[Any, ...]: ...
+    def transact(self, *steps: Step[Any] | tuple[Any, ...], timeout: float | None = None) -> tuple[Any, ...]:
+        """Makes up to 64 calls at one moment, all of them or none, and returns the result of each. A step is
+        ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. The rest is as
+        for the async client."""
+        inner = [self._inner_step(to_step(one)) for one in steps]
+        call = Call(self._find().transact, inner, made=self._results, timeout=timeout)
+        results: tuple[Any, ...] = self._run(call)
+        return results
+
+    def _inner_step(self, step: Step[Any]) -> Step[Any]:
+        if not isinstance(step.owner, Remote):
+            raise TypeError(f"a step has a method of this blocking client's handles or grants, not {step!r}")
+        if "timeout" in step.options:
+            raise TypeError(f"{step!r} has no timeout of its own: give it to transact()")
+        owner = step.owner._find()
+        arguments = tuple([self._inner_argument(one) for one in step.arguments])
+        options = {name: self._inner_argument(one) for name, one in step.options.items()}
+        return Step(owner, getattr(owner, step.method.__name__), arguments, options)
+
+    def _inner_argument(self, given: Any) -> Any:
+        """The client's thread must not run what a lazy iterable does, and knows only its own tasks."""
+        has_tasks = isinstance(given, list | tuple | set) and any(isinstance(one, Remote) for one in given)
+        return self._inners(given) if has_tasks or isinstance(given, Iterator) else given
+
+    def _results(self, results: tuple[Any, ...]) -> tuple[Any, ...]:
+        return tuple([self._adopt(result) if _is_held(result) else result for result in results])
+
+
+def _is_held(result: Any) -> bool:
+    """Whether it is a grant or a task, or a list of them."""
+    return isinstance(result[0] if isinstance(result, list) and result else result, holding.Held)
 
 
 class ClientBase(Remote):

@@ -8,11 +8,12 @@ from typing import Any, Final
 
 import anyio
 
-from quorate.primitives.codec import check_name, check_namespace, decode_value
+from quorate.primitives.codec import check_namespace, decode_value
 from quorate.primitives.errors import Code, Overloaded, PermissionDenied, QuorateError, Unavailable
 from quorate.primitives.host.catalog import decode_found
 from quorate.primitives.ids import GroupId, PrimitiveId
 from quorate.primitives.registry import names
+from quorate.primitives.together import check_full_name
 from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call
@@ -97,7 +98,7 @@ class Administrator:
     async def _primitive(self, usual: str, name: str, namespace: str | None = None) -> dict[str, Any] | None:
         """Looks a name up and finds its partitions."""
         driver, core = self._driver, self._driver.core
-        space, called = check_namespace(usual if namespace is None else namespace), check_name(name)
+        space, called = check_namespace(usual if namespace is None else namespace), check_full_name(name)
         answer = await driver.outcome(core.catalog.lookup(driver.begin(), space, called))
         shard_map = core.shard_map
         if answer is None or answer.code != Code.OK or shard_map is None:

@@ -6,12 +6,13 @@ import unicodedata
 from collections.abc import AsyncIterator
 from typing import Final, NamedTuple
 
-from quorate.primitives.codec import check_name, check_namespace
+from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import Code, Unavailable
 from quorate.primitives.host.catalog import Listed, decode_listed
 from quorate.primitives.ids import GroupId
 from quorate.primitives.reference import Reference
 from quorate.primitives.registry import names
+from quorate.primitives.together import check_full_name, split_name
 from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call
@@ -28,6 +29,16 @@ class Listing(NamedTuple):
     """The revision at which it was created."""
     partitions: int
     """0 for a primitive that is not partitioned."""
+
+    @property
+    def together(self) -> str | None:
+        """The key of the primitives that it lies together with, or None."""
+        return split_name(self.name)[0]
+
+    @property
+    def own_name(self) -> str:
+        """Its name without that key."""
+        return split_name(self.name)[1]
 
 
 class _Pages:
@@ -58,7 +69,7 @@ class Catalog:
         return answer is not None and answer.code == Code.OK
 
     async def exists(self, namespace: str, name: str) -> bool:
-        space, called = check_namespace(namespace), check_name(name)
+        space, called = check_namespace(namespace), check_full_name(name)
         driver = self._driver
         answer = await driver.outcome(driver.core.catalog.lookup(driver.begin(), space, called))
         return answer is not None and answer.code == Code.OK

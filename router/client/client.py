@@ -12,12 +12,14 @@ from random import Random, SystemRandom
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from quorate.primitives.codec import check_namespace, decode_value
+from quorate.primitives.codec import check_name, check_namespace, decode_value
 from quorate.primitives.errors import InvariantViolation, ProtocolError, SessionLost, Unavailable
+from quorate.primitives.gathering import Gathering
 from quorate.primitives.handle import ReadLevel
 from quorate.primitives.position import Position
 from quorate.primitives.records import Answer
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import KEY, SEPARATOR
 from quorate.primitives.watch import BUFFER_BYTES, WatchPort
 from quorate.router.addresses import VARIABLE, parse_url
 from quorate.router.certificates import Credentials, Tls, with_environment
@@ -27,6 +29,7 @@ from quorate.router.client.driver import ClientDriver, StateFeed, boottime_ms
 from quorate.router.client.leases import HeldLease
 from quorate.router.client.openers import Openers
 from quorate.router.client.outages import Tell, log_outage
+from quorate.router.client.together import Together
 from quorate.router.client.watches import ClientWatch
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.core import SessionCore
@@ -265,6 +268,7 @@ class Client(Openers):
         self._driver: Final = driver
         self._tracer: Final = tracer
         self._core: Final = driver.core
+        self.gathering: Final = Gathering()
         self._catalog: Final = Catalog(driver)
         self._administrator: Final = Administrator(driver)
         self.session: Final = Session(driver)
@@ -290,6 +294,15 @@ class Client(Openers):
         ``{"127.0.0.1:7400": "connection refused"}``. Empty while a node is connected."""
         return self._core.node_requests.failures
 
+    # --- Primitives that change together ---------------------------------------------------------------
+
+    def together(self, key: str, *, namespace: str | None = None) -> Together:
+        """Opens the primitives of ``key``, such as a customer or a shop. They lie in one slot, and move as a
+        whole, so :meth:`transact` can change them at once. Different keys are spread over all groups.
+
+        A key is a text like a name. Both together have at most 511 bytes."""
+        return Together(self, key, namespace)
+
     # --- Several locks --------------------------------------------------------------------------------
 
     def locks(self, *names: str, namespace: str | None = None, delay: float | None = None) -> Locks:
@@ -307,16 +320,23 @@ class Client(Openers):
         return await self._catalog.exists(self._namespace if namespace is None else namespace, name)
 
     def primitives(
-        self, prefix: str = "", type: str | None = None, *, namespace: str | None = None
-    ) -> AsyncIterator[Listing]:
+        self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
+        together: str | None = None,
+    ) -> AsyncIterator[Listing]:  # fmt: skip
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
         ``partitions``.
 
         ``prefix`` selects names that begin with it, and ``type`` a single type, such as ``"map"``. Names are
         fetched in pages, so changes during the listing may be missing.
 
+        ``together`` selects the primitives of that key. The ``name`` of such a primitive begins with its key
+        and the character U+001F, and the client opens it by that name, too. ``together`` and ``own_name`` of
+        an item have the two parts.
+
         Raises ValueError for an unknown type.
         """
+        if together is not None:
+            prefix = f"{check_name(together, KEY)}{SEPARATOR}{prefix}"
         return self._catalog.names(self._namespace if namespace is None else namespace, prefix, type)
 
     @property
@@ -337,6 +357,8 @@ class Client(Openers):
 
         :meta private:
         """
+        if self.gathering.step is not None:
+            return self.gathering.step.command(ref, op, args, body, deferred)
         driver = self._driver
         call = self._core.command(
             driver.begin(), ref, op, args, body, key, partition, deferred, carry_on
@@ -354,10 +376,29 @@ class Client(Openers):
 
         :meta private:
         """
+        if self.gathering.step is not None:
+            return self.gathering.step.query(ref, op, args, body)
         driver = self._driver
         call = self._core.query(driver.begin(), ref, op, args, body, key, partition, read)
         outcome = driver.outcome(call)
         return outcome if self._tracer is None else self._tracer.follow(call, outcome)
+
+    def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Awaitable[Answer]:
+        """See ``ClientPort.send_transaction``.
+
+        :meta private:
+        """
+        driver = self._driver
+        call = self._core.catalog.transact(driver.begin(), slot, body, grants=grants)
+        outcome: Awaitable[Answer | None] = driver.grant(call) if grants else driver.outcome(call)
+        return outcome  # type: ignore[return-value]  # Commands always have an answer.
+
+    def forget(self, ref: Reference) -> None:
+        """See ``ClientPort.forget``.
+
+        :meta private:
+        """
+        self._core.catalog.forget(ref)
 
     def watch(
         self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
@@ -415,6 +456,8 @@ class Client(Openers):
         return list(found.items())
 
     async def _resolve(self, ref: Reference, *, create: bool) -> int | None:
+        if self.gathering.step is not None:
+            return 0  # The transaction has resolved it.
         answer = await self._driver.outcome(self._core.resolve(self._driver.begin(), ref, create=create))
         return None if answer is None else ref.spread
 

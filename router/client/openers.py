@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel
 from quorate.primitives.registry import handle as handle_class
+from quorate.router.client.transacting import Transacting
 
 if TYPE_CHECKING:
     from quorate.primitives.barrier import Barrier
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
     from quorate.primitives.work_queue import WorkQueue
 
 
-class Openers:
+class Openers(Transacting):
     """Returns handles without any communication; the first write creates the primitive. ``namespace``
     defaults to the client's."""
 
@@ -55,7 +56,10 @@ class Openers:
         except KeyError:
             raise ValueError(f"there is no primitive of type {type_name!r}") from None
         space = self._namespace if namespace is None else namespace
-        return cast(Handle, made(self._port or self, space, name, **options))
+        return cast(Handle, made(self._sender(), space, name, **options))
+
+    def _sender(self) -> ClientPort:
+        return self._port or cast(ClientPort, self)
 
     # --- One method for each type, written by openers_writer.py ---------------------------------------------
 

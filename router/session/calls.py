@@ -441,7 +441,7 @@ _TEXTS: Final = {
 
 _UNKNOWN: Final = re.compile(
     r"unknown (operation|type of primitive)$|not an operation of |not the arguments of this operation$"
-    r"|there is no type \d|.* has no (command|query) \d"
+    r"|there is no type \d|.* has no (command|query) \d|.*the name has a control character, U\+001F"
 )
 """How nodes refuse a type, an operation or an argument that their release does not have."""
 

@@ -1,4 +1,4 @@
-"""Users' requests to the catalogs: delete a primitive, look up a name, list names."""
+"""Users' requests to the catalogs: delete a primitive, look up or list names, make a transaction."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from quorate.primitives.codec import pack
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.ids import GROUP_SLOT, GroupId
+from quorate.primitives.ids import GROUP_SLOT, GroupId, SlotId
 from quorate.primitives.records import Type
 from quorate.primitives.reference import Reference
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
@@ -32,6 +32,13 @@ class CatalogRequests:
         call.name = (ref.namespace, ref.name)
         call.deferred = call.carry_on = True
         return self._dispatcher.start(now_ms, call)
+
+    def transact(self, now_ms: int, slot: int, body: bytes, *, grants: bool, token: Any = None) -> Call:
+        """Starts a transaction; see ``CatalogOp.TRANSACT``. One that ``grants`` something can be withdrawn.
+        Raises Overloaded if too many calls are under way."""
+        call = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.TRANSACT, NO_ARGUMENTS, body)
+        call.slot, call.deferred, call.is_alone, call.token = SlotId(slot), grants, True, token
+        return self._dispatcher.start(now_ms, self._dispatcher.admit(call))
 
     def lookup(self, now_ms: int, namespace: str, name: str, *, token: Any = None) -> Call:
         """Starts looking up a name; see ``CatalogOp.LOOKUP``."""

@@ -60,6 +60,10 @@ class Dispatcher:
             raise TooLarge(f"arguments of {len(packed)} bytes; at most {ARGUMENT_BYTES_MAX} are carried")
         call = Call(kind, ref.type, op, packed, body)
         call.ref, call.key, call.partition = ref, key, partition or 0
+        return self.admit(call)
+
+    def admit(self, call: Call) -> Call:
+        """Returns a user's call. Raises :class:`Overloaded` if too many are under way."""
         settings = self.context.settings
         if self._calls >= settings.calls_max or self._bytes + call.size > settings.call_bytes_max:
             raise Overloaded(f"this client has {self._calls} calls with {self._bytes} bytes under way")

@@ -39,6 +39,7 @@ from quorate.primitives.records import (
     COMMAND_HEADER,
     QUERY_HEADER,
     BadRecord,
+    Command,
     Kind,
     Query,
     Type,
@@ -48,6 +49,8 @@ from quorate.primitives.records import (
     encode_answer,
     encode_query,
 )
+from quorate.primitives.together import shown_name
+from quorate.primitives.transaction_records import PartKind, decode_parts
 from quorate.router.connection import encode_refused
 from quorate.router.watchframes import WatchRequest
 from quorate.shards.access.audit import Audit, Caller, Outcome
@@ -304,7 +307,7 @@ class AccessControl:
         asked = "looking up a name" if is_name else f"{operation} of {indefinite(type_)}"
         text = (
             f"{asked} needs the right {RIGHTS[needed]}, which {guard.caller.user} does not have for "
-            f"{subject.name!r}{space}{REMEDY}"
+            f"{shown_name(subject.name)}{space}{REMEDY}"
         )
         self._audit.note(
             guard.caller, f"{type_} {operation}", subject.name, Outcome.REFUSED, text
@@ -335,6 +338,8 @@ class AccessControl:
         if record[0] == Kind.BATCH:
             return True  # Names take none, so the leader refuses it.
         request = decode_command(record)
+        if request.op == CatalogOp.TRANSACT:
+            return self._transaction(request, waiting, has_asked=has_asked)
         args = request.args
         if [type(item) for item in args[:3]] != [str, str, int]:
             return True
@@ -351,6 +356,18 @@ class AccessControl:
         found = partial(self._found, origin, waiting, subject, request.op)
         self._questions.ask(group, encode_query(asked), found)
         return False
+
+    def _transaction(self, request: Command, waiting: Waiting, *, has_asked: bool) -> bool:
+        """Checks each call of a transaction, up to the first one that is refused or has to wait."""
+        for part in decode_parts(request.body):
+            is_query = part.kind == PartKind.QUERY
+            id = PrimitiveId(request.slot, Revision(part.created)).to_bytes()
+            needed, operation = Right.READ if is_query else Right.WRITE, (part.type, part.op, is_query)
+            if waiting.guard.rights.get(id, 0) < needed and not self._primitive(
+                id, needed, operation, waiting, has_asked=has_asked
+            ):
+                return False
+        return True
 
     def _found(self, origin: Origin, waiting: Waiting, wanted: Subject, op: int, answer: bytes) -> None:
         """Goes on with a command on a name, once it is known whether the name is in use, and for what."""

@@ -15,6 +15,7 @@ from quorate.primitives.codec import check_name, check_namespace
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.requests import NAMES
 from quorate.primitives.records import Type
+from quorate.primitives.together import KEY, SEPARATOR, split_name
 from quorate.shards.admin.outcome import Outcome, Refusal, check_types
 from quorate.shards.system.access import (
     ADMIN_ROLE,
@@ -166,7 +167,10 @@ class AccessAdministration:
             raise Refusal(f"{right} is no right; expected read, write, admin or none")
         if namespace is not None:
             namespace = _checked(namespace, "namespace")
-        if name or not is_prefix:
+        key, own = split_name(name)
+        if key is not None:
+            name = _checked(key, KEY) + SEPARATOR + (_checked(own, "name") if own or not is_prefix else "")
+        elif name or not is_prefix:
             name = _checked(name, "name")
         grant = Grant(numbers[right], namespace, _TYPES.get(type_, ANY_TYPE), name, is_prefix)
         access = cluster.access

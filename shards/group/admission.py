@@ -22,6 +22,7 @@ from quorate.primitives.records import (
     ANSWER_HEADER,
     COMMAND_HEADER,
     QUERY_HEADER,
+    BadRecord,
     Command,
     CommandBatch,
     Query,
@@ -29,6 +30,7 @@ from quorate.primitives.records import (
     Register,
     Type,
 )
+from quorate.primitives.transaction_records import PartKind, as_command, decode_parts, obstacle
 from quorate.router.slots import partition_of_key, slot_of_name
 from quorate.shards.system.quotas import MAKES_ROOM, Over
 from quorate.shards.system.state import LEVEL
@@ -110,26 +112,56 @@ def check_command(data: bytes, request: Command, table: PartitionTable) -> None:
     try:
         if size + operation.measure(args, body) != len(data):
             raise _not_shortest()
-        if table.full is not None or table.over:
-            refusal = _refusal_of_space(request, table)
-            if refusal is not None and (table.is_severe or _takes_space(request, operation, args, table)):
-                raise refusal
-            if operation.deferred and not operation.by_holder:
-                _check_waiting(request, table)
-        if table.level < LEVEL:
-            check_level(table.level, request.type, request.op, args)
-        if operation.key_at >= 0:
-            _check_partition(request, operation, args, table)
-        elif request.type == Type.CATALOG:
-            _check_slot(request.slot, args, table.salt)
-            if table.full_namespaces and request.op == CatalogOp.CREATE:
-                _check_new_name(request.slot, args, table)
-            if request.op == CatalogOp.CREATE and args[2] == MACHINE_TYPE and args[4]:
-                check_machine(body.decode(errors="replace"), 0, table)
-        elif request.type == MACHINE_TYPE:
-            check_machine(args[0], args[1], table)
+        _check_effects(request, operation, table)
     except Refused as refused:
         raise _named(request.type, operation, refused) from None
+
+
+def _check_effects(request: Command, operation: Operation, table: PartitionTable) -> None:
+    """Refuses a well-formed command for which the cluster has no space or level, or that is misplaced."""
+    args = request.args
+    if table.full is not None or table.over:
+        refusal = _refusal_of_space(request, table)
+        if refusal is not None and (table.is_severe or _takes_space(request, operation, args, table)):
+            raise refusal
+        if operation.may_wait(args) and not operation.by_holder:
+            _check_waiting(request, table)
+    if table.level < LEVEL:
+        check_level(table.level, request.type, request.op, args)
+    if operation.key_at >= 0:
+        _check_partition(request, operation, args, table)
+    elif request.type == Type.CATALOG and request.op == CatalogOp.TRANSACT:
+        _check_transaction(request, table)
+    elif request.type == Type.CATALOG:
+        _check_slot(request.slot, args, table.salt)
+        if table.full_namespaces and request.op == CatalogOp.CREATE:
+            _check_new_name(request.slot, args, table)
+        if request.op == CatalogOp.CREATE and args[2] == MACHINE_TYPE and args[4]:
+            check_machine(request.body.decode(errors="replace"), 0, table)
+    elif request.type == MACHINE_TYPE:
+        check_machine(args[0], args[1], table)
+
+
+def _check_transaction(request: Command, table: PartitionTable) -> None:
+    """Checks each call of a transaction as if it came alone."""
+    try:
+        parts = decode_parts(request.body)
+    except BadRecord as error:
+        raise Refused(Code.BAD_REQUEST, str(error)) from None
+    for at, part in enumerate(parts):
+        try:
+            if part.type <= Type.SYSTEM:
+                raise Refused(Code.BAD_REQUEST, f"type is {part.type}; expected that of a primitive")
+            is_query = part.kind == PartKind.QUERY
+            operation = query(part.type, part.op) if is_query else command(part.type, part.op)
+            operation.measure(part.args, part.body)
+            reason = obstacle(OPERATIONS[part.type], part, parts[:at])
+            if reason:
+                raise Refused(Code.BAD_REQUEST, f"{operation.name} cannot take part: {reason}")
+            if not is_query:
+                _check_effects(as_command(request, part), operation, table)
+        except Refused as refused:
+            raise Refused(refused.code, f"call {at + 1} of {len(parts)}: {refused.text}") from None
 
 
 def check_batch(data: bytes, request: CommandBatch, table: PartitionTable) -> None:
@@ -230,8 +262,6 @@ def _check_waiting(request: Command, table: PartitionTable) -> None:
     """Refuses what would wait in a namespace that has as many waiting calls as it may."""
     found = table.over.get(request.primitive)
     if found is None or found.waiting is None:
-        return
-    if any(argument is False for argument in request.args):  # It has an argument that tells it not to wait.
         return
     if table.would_wait is None or table.would_wait(request):
         raise Refused(found.waiting.code, found.waiting.text)

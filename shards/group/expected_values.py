@@ -21,16 +21,21 @@ from quorate.primitives.codec import equals, may_have_order
 from quorate.primitives.entries import HEADER
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.map_machine import MapMachine
 from quorate.primitives.records import (
     ANSWER_HEADER,
+    BadRecord,
     Command,
     CommandBatch,
     Query,
     Read,
     Record,
+    Type,
     decode_record,
 )
+from quorate.primitives.sorted_map_machine import SortedMapMachine
+from quorate.primitives.transaction_records import Part, PartKind, as_command, decode_parts, encode_parts
 from quorate.primitives.value_machine import ValueMachine
 
 COMPARED_BYTES_A_ROUND: Final = 128 << 10
@@ -54,6 +59,8 @@ class _Expecting(NamedTuple):
 _EXPECTING: Final[dict[int, _Expecting]] = {
     MapMachine.TYPE << 8 | mapops.Op.REMOVE: _Expecting(mapops.QueryOp.GET, 1, 0),
     MapMachine.TYPE << 8 | mapops.Op.COMPARE_AND_SET: _Expecting(mapops.QueryOp.GET, 1, 2),
+    SortedMapMachine.TYPE << 8 | mapops.Op.REMOVE: _Expecting(mapops.QueryOp.GET, 1, 0),
+    SortedMapMachine.TYPE << 8 | mapops.Op.COMPARE_AND_SET: _Expecting(mapops.QueryOp.GET, 1, 2),
     ValueMachine.TYPE << 8 | valueops.Op.COMPARE_AND_SET: _Expecting(valueops.QueryOp.GET, 0, 1),
 }
 """By type and operation."""
@@ -62,10 +69,25 @@ _EXPECTING: Final[dict[int, _Expecting]] = {
 def must_compare(asked: Command | CommandBatch) -> bool:
     """Whether a command expects a value that may equal different bytes."""
     if asked.type << 8 | asked.op not in _EXPECTING:
-        return False
+        return asked.type == Type.CATALOG and any(map(_expects, _parts_of(asked)))
     if isinstance(asked, Command):
         return may_have_order(asked.body)
     return any(map(may_have_order, asked.bodies))
+
+
+def _parts_of(asked: Command | CommandBatch) -> list[Part]:
+    """The calls of a transaction; none for any other command of a catalog."""
+    if not isinstance(asked, Command) or asked.op != CatalogOp.TRANSACT:
+        return []
+    try:
+        return decode_parts(asked.body)
+    except BadRecord:  # Its number is used up, so the group answers without reading it.
+        return []
+
+
+def _expects(part: Part) -> bool:
+    is_command = part.kind != PartKind.QUERY
+    return is_command and part.type << 8 | part.op in _EXPECTING and may_have_order(part.body)
 
 
 class ExpectedValues:
@@ -88,12 +110,24 @@ class ExpectedValues:
             return data, record
         if not must_compare(record):
             return data, record
-        stored = [self._stored(record, args[at], body) for at, body in enumerate(bodies)]
+        if isinstance(record, Command) and record.type == Type.CATALOG:
+            stored = [self._transaction(record)]
+        else:
+            stored = [self._stored(record, args[at], body) for at, body in enumerate(bodies)]
         if stored == bodies:
             return data, record
         # The order of keys does not change lengths, so the rest of the record stays the same.
         data = data[: len(data) - sum(map(len, bodies))] + b"".join(stored)
         return data, decode_record(data)
+
+    def _transaction(self, asked: Command) -> bytes:
+        """Like :meth:`_stored`, for each call of a transaction."""
+        body = encode_parts([
+            part._replace(body=self._stored(as_command(asked, part), part.args, part.body))
+            if _expects(part) else part
+            for part in _parts_of(asked)
+        ])  # fmt: skip
+        return body if len(body) == len(asked.body) else asked.body  # A client may encode arguments longer.
 
     def _stored(self, asked: Command | CommandBatch, args: list[Any], body: bytes) -> bytes:
         """Returns the body of one command, with the stored bytes if they equal the expected value."""

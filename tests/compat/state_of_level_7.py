@@ -2,7 +2,8 @@
 
     python -P tests/compat/state_of_level_7.py DIRECTORY
 
-That is a work queue with limits and tasks that end, and a map whose entry counts members.
+That is a work queue with limits and tasks that end, a map whose entry counts members, and primitives that
+lie together, with a transaction that took effect and one that did not.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from __future__ import annotations
 import os
 import signal
 import sys
+from contextlib import suppress
 
 import trio
 
@@ -27,6 +29,11 @@ async def fill(client: quorate.Client) -> None:
     for member in ("north", "south", "north"):
         await parts.add_once("report", member, ttl=1000)
     await parts.set_ttl("report", None)
+    shop = client.together("shop 17")
+    stock, audit = shop.counter("stock"), shop.log("audit")
+    await shop.transact((stock.add, 5), (audit.append, "delivered"), (stock.get,))
+    with suppress(quorate.NotApplied):
+        await shop.transact((audit.append, "sold"), (stock.compare_and_set, 9, 8))
 
 
 async def check(client: quorate.Client) -> None:
@@ -37,6 +44,8 @@ async def check(client: quorate.Client) -> None:
     assert [task.value for task in await jobs.take_many(2)] == ["c"]
     assert await parts.add_once("report", "south") == quorate.Added(False, 2)
     assert await parts.add_once("report", "west") == quorate.Added(True, 3)
+    shop = client.together("shop 17")
+    assert await shop.transact((shop.counter("stock").get,), (shop.log("audit").size,)) == (5, 1)
 
 
 async def main(directory: str) -> None:

@@ -81,7 +81,7 @@ async def test_a_store_of_level_6_opens_with_all_revisions_of_etcds_clients(tmp_
             await state_of_level_6.check(client)
 
 
-async def test_a_store_of_level_7_opens_with_limits_ends_of_tasks_and_members(tmp_path: Path) -> None:
+async def test_a_store_of_level_7_opens_with_limits_members_and_transactions(tmp_path: Path) -> None:
     with tarfile.open(FIXTURES / "store_level_7.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
     with trio.fail_after(30):

@@ -19,7 +19,7 @@ from quorate.primitives.etcd_steps import (
     encode_transaction,
 )
 from quorate.primitives.limits import ENCODED_KEY_BYTES_MAX, INT_MIN, NAME_BYTES_MAX
-from quorate.primitives.map_machine import MapMachine
+from quorate.primitives.map_machine import MapMachine, QueryOp
 from quorate.primitives.operations import (
     Argument,
     Body,
@@ -34,6 +34,7 @@ from quorate.primitives.operations import (
     Text,
 )
 from quorate.primitives.sorted_entries import Prefix
+from quorate.primitives.transaction_records import Part, PartKind, encode_parts
 from quorate.primitives.tree_machine import NodePath
 
 KEY: Final = encode_key("key")
@@ -117,6 +118,8 @@ def right_argument(argument: Argument) -> Any:
 def right(operation: Operation) -> tuple[list[Any], bytes]:
     """Returns valid arguments and a valid body, including the optional ones."""
     args = [right_argument(argument) for argument in (*operation.arguments, *operation.each)]
+    if operation.name == "TRANSACT" and operation.deferred:  # That of the catalog.
+        return args, encode_parts([Part(1, MapMachine.TYPE, QueryOp.SIZE, PartKind.QUERY, [], b"")])
     if operation.body == Body.VALUE:
         return args, _REQUESTS.get(operation.name, VALUE)
     if operation.body == Body.VALUES:

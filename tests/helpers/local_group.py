@@ -65,6 +65,7 @@ from quorate.primitives.records import (
     encode_register,
 )
 from quorate.primitives.registry import machines
+from quorate.primitives.together import SEPARATOR
 
 SLOTS_HERE: Final = 64
 SLOT: Final = SlotId(7)
@@ -93,7 +94,9 @@ def answers_of(answer: bytes) -> list[bytes]:
 
 
 def slot_of(*parts: object) -> SlotId:
-    """Some slot of the group, always the same for the same parts."""
+    """Some slot of the group, always the same for the same parts. Of names that lie together, only the key
+    counts."""
+    parts = tuple(part.partition(SEPARATOR)[0] if isinstance(part, str) else part for part in parts)
     return SlotId(zlib.crc32(repr(parts).encode()) % SLOTS_HERE)
 
 

@@ -12,6 +12,7 @@ import anyio
 import trio
 
 from quorate.primitives.errors import ERRORS, Code, QuorateError, SessionLost, TypeMismatch
+from quorate.primitives.gathering import Gathering
 from quorate.primitives.handle import Causal, ClientPort, LeaseState, ReadLevel
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found, lookup_query
 from quorate.primitives.ids import CATALOG_ID, PrimitiveId, SlotId
@@ -111,6 +112,7 @@ class LocalPort:
 
     def __init__(self, group: Group) -> None:
         self.group = group
+        self.gathering = Gathering()
         self.id = next(group.ids).to_bytes(16, "big")
         self.registrations = 0
         self._session: Session | None = None
@@ -160,10 +162,23 @@ class LocalPort:
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, deferred: bool = False, carry_on: bool = False,
     ) -> Answer:  # fmt: skip
+        if self.gathering.step is not None:
+            return await self.gathering.step.command(ref, op, args, body, deferred)
         if self.refuses is not None:
             raise self.refuses
         self._resolve(ref, create=True)
         call = Call(ref, op, args, body, self._partition(ref, key, partition))
+        return await self._perform(call, deferred, carry_on)
+
+    async def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Answer:
+        call = Call(Reference("", "", Type.CATALOG, 0, None), CatalogOp.TRANSACT, [], body, 0)
+        call.slot = slot
+        return await self._perform(call, grants, False)
+
+    def forget(self, ref: Reference) -> None:
+        ref.primitive = ref.spread = None
+
+    async def _perform(self, call: Call, deferred: bool, carry_on: bool) -> Answer:
         sent = trio.Event()
         if self.sends and not self._unsent:
             self._send(call, deferred)
@@ -189,6 +204,8 @@ class LocalPort:
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, read: ReadLevel | None = None,
     ) -> Answer | None:  # fmt: skip
+        if self.gathering.step is not None:
+            return await self.gathering.step.query(ref, op, args, body)
         await trio.lowlevel.checkpoint()
         if not self._resolve(ref, create=False):
             return None
@@ -233,12 +250,16 @@ class LocalPort:
         return self._judge(self.session.answers[slot, at]).code == Code.OK
 
     async def partitions(self, ref: Reference) -> int | None:
+        if self.gathering.step is not None:
+            return 0
         await trio.lowlevel.checkpoint()
         return ref.spread if self._resolve(ref, create=False) else None
 
     async def spread(
         self, ref: Reference, keys: Sequence[bytes], *, create: bool = False
     ) -> list[tuple[int, list[int]]] | None:
+        if self.gathering.step is not None:
+            return [(0, list(range(len(keys))))]
         await trio.lowlevel.checkpoint()
         if not self._resolve(ref, create=create):
             return None
@@ -291,7 +312,10 @@ class LocalPort:
     def _send(self, call: Call, deferred: bool) -> None:
         session = call.session = self.session
         call.lease = self._lease
-        slot, primitive, partition = self._open(call.ref, call.partition)
+        is_transaction = call.ref.type == Type.CATALOG
+        slot, primitive, partition = (
+            (call.slot, CATALOG_ID, 0) if is_transaction else self._open(call.ref, call.partition)
+        )
         call.slot, call.sequence = slot, session.last.get(slot, 0) + 1
         session.waits[slot, call.sequence] = call.arrived.set
         session.send(

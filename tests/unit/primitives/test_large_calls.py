@@ -6,6 +6,7 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
+from quorate.primitives.gathering import Gathering
 from quorate.primitives.ids import Revision
 from quorate.primitives.list import List
 from quorate.primitives.map import Map
@@ -15,6 +16,8 @@ from quorate.primitives.set import Set
 
 class Immediate:
     """A port that answers everything at once."""
+
+    gathering = Gathering()
 
     async def command(self, *_: Any, **__: Any) -> Answer:
         """Done."""

@@ -14,13 +14,15 @@ from quorate.primitives.codec import decode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_listed
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.records import (
     Query,
     Read,
     Type,
+    encode_command,
     encode_query,
 )
+from quorate.primitives.transaction_records import Part, PartKind, encode_parts
 from quorate.router.connection import TRANSITIONS, Role, State
 from quorate.router.frames import (
     HEADER_BYTES,
@@ -35,7 +37,7 @@ from quorate.shards.system.records import (
     user_record,
 )
 from tests.fuzz.asking import GROUP, ID
-from tests.helpers.users_stage import ADMIN, FAR, READ, WITH_RIGHT, WITHOUT, WRITE, Users, operations
+from tests.helpers.users_stage import ADMIN, FAR, READ, WITH_RIGHT, WITHOUT, WRITE, WRONG, Users, operations
 
 pytestmark = pytest.mark.interpreted
 
@@ -138,7 +140,7 @@ def test_the_tables_name_every_operation() -> None:
         if type_ == Type.SESSION:
             assert (set(commands.split()), queries) == (OF_SESSIONS, "")
         elif type_ == Type.CATALOG:
-            assert {*commands.split(), *queries.split()} == OF_NAMES.keys()
+            assert {*commands.split(), *queries.split()} == {*OF_NAMES, "TRANSACT"}
         else:
             assert (COMMANDS[NAMES[type_]], QUERIES[NAMES[type_]]) == (commands, queries)
     allowed = TRANSITIONS[State.OPEN, Role.CLIENT]
@@ -165,6 +167,24 @@ def test_every_operation_is_served_with_its_right_and_refused_with_a_lower_one(
         assert code == (Code.BAD_REQUEST if needed <= right else Code.DENIED), (type_, op)
 
 
+@pytest.mark.parametrize("user", [*WITHOUT, *WITH_RIGHT.values()])
+@pytest.mark.parametrize("group", [GROUP, FAR])
+def test_each_call_of_a_transaction_needs_its_own_right(users: Users, user: str, group: GroupId) -> None:
+    right = {name: right for right, name in WITH_RIGHT.items()}.get(user, Right.NONE)
+    users.enter(user)
+    users.turn_to(group)
+    for type_, op, is_query, needed in operations():
+        primitive = (users.primitives if group == GROUP else users.far)[type_]
+        kind = PartKind.QUERY if is_query else PartKind.COMMAND
+        last = Part(primitive.revision, type_, op, kind, WRONG, b"")
+        body = encode_parts([last._replace(kind=PartKind.QUERY), last])
+        asked = users.next(CATALOG_ID, Type.CATALOG, CatalogOp.TRANSACT, [], body, slot=primitive.slot)
+        [answer] = users.ask([encode_command(asked)])
+        refusal = Code.DENIED if right else Code.UNKNOWN_PRIMITIVE
+        assert answer.code == (Code.BAD_REQUEST if needed <= right else refusal), (type_, op)
+    users.turn_to(GROUP)
+
+
 def test_a_type_that_does_not_fit_the_id_gives_no_access(users: Users) -> None:
     """The operations on names must not pass by the id of a primitive that the user may write."""
     users.enter("writer")
@@ -189,6 +209,8 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
     described = OPERATIONS[Type.CATALOG]
     for is_query, known in ((False, described.commands), (True, described.queries)):
         for op, operation in known.items():
+            if op == CatalogOp.TRANSACT:  # It needs the rights of its calls.
+                continue
             code = users.code(Type.CATALOG, CATALOG_ID, op, is_query=is_query, args=arguments[operation.name])
             if rights.get(user, 0) >= OF_NAMES[operation.name]:
                 assert code in (Code.OK, Code.BAD_REQUEST), operation.name

@@ -10,7 +10,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.etcd_steps import EtcdDelete, EtcdPut, EtcdTransaction, encode_transaction
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
 from quorate.primitives.operations import Refused, Space
 from quorate.primitives.records import (
     Command,
@@ -22,6 +22,7 @@ from quorate.primitives.records import (
     encode_command,
 )
 from quorate.primitives.registry import machines
+from quorate.primitives.transaction_records import Part, PartKind, encode_parts
 from quorate.router.slots import slot_of_name
 from quorate.shards.group.admission import PartitionTable, check_batch, check_command
 from quorate.shards.system.quotas import Over
@@ -93,6 +94,35 @@ def test_a_command_that_also_stores_is_refused_and_told_what_makes_room(
     table.over = {PRIMITIVE: Over(quota, None, None)}
     with pytest.raises(Refused, match="reached its quota"):
         check(table, TYPES[type_], op, args, body)
+
+
+def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -> None:
+    def transact(table: PartitionTable, *parts: Part) -> None:
+        asked = Command(
+            bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.TRANSACT, (), [],
+            encode_parts(parts),
+        )  # fmt: skip
+        check_command(encode_command(asked), asked, table)
+
+    remove = Part(PRIMITIVE.revision, TYPES["map"], map_machine.Op.REMOVE, PartKind.COMMAND, [KEY], b"")
+    put = remove._replace(op=map_machine.Op.PUT, body=VALUE)
+    over, older = PartitionTable(lambda primitive: 0), PartitionTable(lambda primitive: 0)
+    over.over, older.level = {PRIMITIVE: Over(Refused(Code.QUOTA, "the quota is reached"), None, None)}, 6
+    for table, code in ((full_table(), Code.DISK_FULL), (over, Code.QUOTA)):
+        transact(table, remove, remove._replace(op=map_machine.QueryOp.GET, kind=PartKind.QUERY))
+        with pytest.raises(Refused, match="call 2 of 2") as refused:
+            transact(table, remove, put)
+        assert refused.value.code == code
+    for wrong, text in [
+        (put._replace(args=[b"no key"]), "key is"), (remove._replace(type=Type.CATALOG), "type is 1"),
+        (remove._replace(op=map_machine.Op.LOCK, args=[KEY, True]), "LOCK cannot take part: it may wait"),
+    ]:  # fmt: skip
+        with pytest.raises(Refused, match=f"call 2 of 2: {text}"):
+            transact(PartitionTable(lambda primitive: 0), put, wrong)
+    with pytest.raises(Refused, match="a transaction needs level 7"):
+        transact(older, put)
+    with pytest.raises(Refused, match="a name that lies together with others needs level 7"):
+        check(older, Type.CATALOG, CatalogOp.CREATE, ["", "key\x1fname", TYPES["map"], 0, False])
 
 
 def test_a_full_namespace_lets_a_value_be_replaced_by_one_that_is_no_larger() -> None:

@@ -1,0 +1,115 @@
+"""Applies transactions: all their calls under one savepoint and with one revision, or none.
+
+A query in a transaction sees what the calls before it changed. Its answer is stored with the command's, so
+from level 7 on the answers of queries are replicated state: a later release may change one only at a new
+level.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.execution import FAILED_TEXT, Execution
+from quorate.primitives.host.instances import Instance, Instances
+from quorate.primitives.host.tables import Tables
+from quorate.primitives.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.limits import REQUEST_BYTES_MAX
+from quorate.primitives.machine import OK, Result, RowsExceeded
+from quorate.primitives.records import BadRecord
+from quorate.primitives.transaction_records import (
+    APPLIED,
+    FAILURE,
+    Part,
+    PartKind,
+    decode_outcomes,
+    decode_parts,
+    encode_outcome,
+    obstacle,
+    operation_of,
+)
+
+ROWS_MAX: Final = 10_000
+"""The rows that all calls of a transaction write, the host's included. Each call has the usual limit, too."""
+_TOO_MUCH: Final[Result] = (Code.TOO_LARGE, b"the transaction reads or changes too much: split it")
+_UNKNOWN: Final[Result] = (Code.BAD_REQUEST, b"unknown operation")
+
+
+class Transactions:
+    """Executes the transactions of a group."""
+
+    __slots__ = ("_execution", "_instances", "_tables")
+
+    def __init__(self, execution: Execution, instances: Instances, tables: Tables) -> None:
+        self._execution: Final = execution
+        self._instances: Final = instances
+        self._tables: Final = tables
+
+    def apply(self, catalog: Instance, session: int, sequence: int, body: bytes) -> tuple[int, bytes]:
+        """Executes a transaction in the slot of ``catalog``. Returns its code and the encoded answer."""
+        return self._execution.execute(catalog, session, sequence, self._run, catalog, body)
+
+    def _run(self, context: HostContext, catalog: Instance, body: bytes) -> Result:
+        try:
+            parts = decode_parts(body)
+        except BadRecord:
+            return Code.BAD_REQUEST, b"not a transaction"
+        outcomes = [APPLIED]
+        size = rows = 0
+        for at, part in enumerate(parts):
+            code, result = self._call(context, catalog.key[0], part, parts[:at])
+            size += len(result)
+            rows += self._tables.renew()
+            if size > REQUEST_BYTES_MAX or rows > ROWS_MAX:
+                code, result = _TOO_MUCH
+            if code != Code.OK and (code != Code.CONDITION or part.kind != PartKind.QUERY):
+                self._execution.undo()
+                context.begin(catalog, context.session, context.sequence)
+                return Code.CONDITION, FAILURE.pack(at, code) + result
+            outcomes.append(encode_outcome(part, code, result))
+        return Code.OK, b"".join(outcomes)
+
+    def _call(self, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
+        instance = self._find(slot, part.created)
+        if instance is None or instance.type != part.type:
+            return Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH, b""
+        machine = instance.machine
+        operation = operation_of(machine.OPERATIONS, part)
+        if operation is None or operation.level_of(part.args) > context.level:
+            return _UNKNOWN
+        if obstacle(machine.OPERATIONS, part, earlier):
+            return Code.BAD_REQUEST, b"not a call for a transaction"
+        context.instance = instance
+        try:
+            if part.kind == PartKind.QUERY:
+                code, result = machine.query(context, part.op, part.args, part.body)
+            else:
+                code, result = machine.apply(context, part.op, part.args, part.body)
+                if code == Code.OK:
+                    code = machine.code_in_transaction(part.op, result)
+                    result = _TOO_MUCH[1] if code == Code.TOO_LARGE else result
+            if self._tables.failure is None and not context.is_deferred:
+                return code, result
+        except (MemoryError, RecursionError):
+            raise
+        except Exception:  # The state machine raised. The caller undoes all, and raises errors of the store.
+            pass
+        is_large = isinstance(self._tables.failure, RowsExceeded)
+        return _TOO_MUCH if is_large else (Code.MACHINE_FAILED, FAILED_TEXT)
+
+    def withdraw(self, context: HostContext, waiter: bytes, answer: bytes) -> Result:
+        """Releases what the calls of a transaction were granted, like ``Machine.withdraw``. The last call
+        comes first, so that elements return to a queue in their order. All other changes stay."""
+        slot = context.slot
+        for granted_by, _, result in reversed(decode_outcomes(answer)):
+            instance = self._find(slot, granted_by) if granted_by else None
+            if instance is not None:
+                context.instance = instance
+                context.revision = Revision(context.revision + 1)  # It may grant something to a waiter.
+                instance.machine.withdraw(context, waiter, result)
+                self._tables.renew()
+        return OK
+
+    def _find(self, slot: int, created: int) -> Instance | None:
+        return self._instances.find((slot, PrimitiveId(SlotId(slot), Revision(created)), 0))

@@ -1,0 +1,36 @@
+"""Handles of primitives that lie together."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.primitives.codec import check_name
+from quorate.primitives.handle import ClientPort, Handle
+from quorate.primitives.together import KEY, full_name
+from quorate.router.client.openers import Openers
+
+
+class Together(Openers):
+    """Opens primitives that lie together, so that :meth:`transact` can change them at once; see
+    :meth:`Client.together`.
+
+    Each key has names of its own: ``client.together("shop 17").map("stock")`` is neither the map of another
+    shop nor ``client.map("stock")``. These primitives have no partitions.
+    """
+
+    def __init__(self, opener: Openers, key: str, namespace: str | None = None) -> None:
+        super().__init__(opener.namespace if namespace is None else namespace)
+        self._opener: Final = opener
+        self.key: Final[str] = check_name(key, KEY)
+        """What the primitives have in common, in NFC."""
+
+    def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
+        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        space = self._namespace if namespace is None else namespace
+        return self._opener.open(type_name, full_name(self.key, name), namespace=space, **options)
+
+    def _sender(self) -> ClientPort:
+        return self._opener._sender()
+
+    def __repr__(self) -> str:
+        return f"<together {self.key}>"

@@ -1,0 +1,64 @@
+"""The method ``transact`` of clients, and of names that lie together."""
+
+from __future__ import annotations
+
+from typing import Any, TypeVar, overload
+
+from quorate.primitives.handle import ClientPort
+from quorate.primitives.steps import Step, to_step
+
+A = TypeVar("A")
+B = TypeVar("B")
+C = TypeVar("C")
+D = TypeVar("D")
+E = TypeVar("E")
+F = TypeVar("F")
+
+
+class Transacting:
+    """Changes several primitives at once."""
+
+    def _sender(self) -> ClientPort:
+        """The port that executes the calls."""
+        raise NotImplementedError
+
+    @overload
+    async def transact(self, a: Step[A], /) -> tuple[A]: ...
+    @overload
+    async def transact(self, a: Step[A], b: Step[B], /) -> tuple[A, B]: ...
+    @overload
+    async def transact(self, a: Step[A], b: Step[B], c: Step[C], /) -> tuple[A, B, C]: ...
+    @overload
+    async def transact(self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], /) -> tuple[A, B, C, D]: ...
+    @overload
+    async def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], /
+    ) -> tuple[A, B, C, D, E]: ...
+    @overload
+    async def transact(
+        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], f: Step[F], /
+    ) -> tuple[A, B, C, D, E, F]: ...
+    @overload
+    async def transact(self, *steps: Step[Any] | tuple[Any, ...]) -> tuple[Any, ...]: ...
+    async def transact(self, *steps: Step[Any] | tuple[Any, ...]) -> tuple[Any, ...]:
+        """Makes up to 64 calls at one moment, all of them or none, and returns the result of each.
+
+        A step is ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. Its
+        method belongs to a handle, a task or a grant, and must not wait for other clients. All primitives
+        have the same key of :meth:`Client.together`, or all steps use one primitive without partitions.
+
+        Each step sees what those before it changed. All changes have one revision. Primitives that do not
+        exist are created first, and stay even if no step takes effect.
+
+        Raises ``NotApplied`` if a step fails, or if it changes nothing because its condition does not hold:
+        ``compare_and_set`` finds another value, ``remove`` finds no entry, the task of ``complete`` is lost.
+        A read that finds nothing is no failure. Raises ValueError, with the reason, for a call that cannot be
+        a step. If a method would raise an error although its step took effect, as for a value that cannot be
+        read, that error is its result.
+
+        A transaction that is cancelled may have taken effect, like any write. The client then gives back the
+        locks, tasks and elements that it took.
+        """
+        from quorate.primitives.transaction import Transaction  # It loads the descriptions of all types.
+
+        return await Transaction(self._sender(), [to_step(one) for one in steps]).run()

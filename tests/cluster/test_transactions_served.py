@@ -1,0 +1,127 @@
+"""Transactions on real nodes: in each style, on the command line, and while their slot moves."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import quorate
+import quorate.blocking
+from quorate import step
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture
+def client(node):
+    with quorate.blocking.connect(node.url) as connected:
+        yield connected
+
+
+def test_threads_sell_no_more_than_there_is(client) -> None:
+    shop = client.together("shop of threads")
+    stock, shipping = shop.counter("stock"), shop.work_queue("shipping")
+    stock.set(30)
+
+    def sell(_) -> int:
+        sold = 0
+        while had := stock.get():
+            try:
+                shop.transact((stock.compare_and_set, had, had - 1), step(shipping.submit, had), timeout=60)
+                sold += 1
+            except quorate.NotApplied as error:
+                assert error.index == 0
+        return sold
+
+    with ThreadPoolExecutor(4) as pool:
+        assert sum(pool.map(sell, range(4))) == 30
+    assert [task.value for task in shipping.tasks()] == list(range(30, 0, -1))
+
+
+def test_a_thread_gets_blocking_tasks_and_grants_and_gives_them_back(client) -> None:
+    shop = client.together("shop of grants")
+    jobs, till, audit = shop.work_queue("jobs"), shop.lock("till"), shop.log("audit")
+    _, task, grant = shop.transact((jobs.submit_many, iter("ab")), (jobs.try_take,), (till.try_acquire,))
+    assert isinstance(task, quorate.blocking.Task) and isinstance(grant, quorate.blocking.Grant)
+    with grant, jobs.take() as other:
+        steps = (jobs.complete_many, [task]), (other.complete,), (grant.release,), (audit.append, 1)
+        assert client.submit(shop.transact, *steps).result(60) == ([True], True, True, 0)
+    assert (jobs.stats().completed, till.holder()) == (2, None)
+    with pytest.raises(TypeError, match="give it to transact"):
+        shop.transact(step(audit.append, 1, timeout=5))
+
+
+def test_asyncio_compares_dicts_whatever_their_order(node) -> None:
+    async def main() -> None:
+        async with quorate.connect(node.url) as client:
+            shop = client.together("shop of asyncio")
+            for entries in (shop.map("map"), shop.sorted_map("sorted")):
+                await entries.put("k", {"a": 1, "b": 2})
+                await shop.transact((entries.compare_and_set, "k", {"b": 2, "a": 1}, 3))
+                assert await entries.get("k") == 3
+            large = step(shop.log("large").append, bytes(1_000_000))
+            assert await shop.transact(large, (entries.size,)) == (0, 1)
+
+    asyncio.run(main())
+
+
+def test_each_key_has_names_of_its_own_in_one_slot_and_keys_are_spread(client) -> None:
+    shops = [client.together(f"shöp {number}") for number in range(60)]
+    for number, shop in enumerate(shops):
+        shop.transact((shop.counter("stock").set, number), (shop.map("{stock}").put, 1, 1))
+    client.counter("stock").set(-1)
+    assert [shop.counter("stock").get() for shop in shops] == list(range(60))
+
+    def places(key: str) -> set[tuple[int, int]]:
+        found = [client.admin("primitive-info", one.name) for one in client.primitives(together=key)]
+        assert len(found) == 2
+        return {(part["slot"], part["group"]) for one in found for part in one["partitions"]}
+
+    spread = [places(shop.key) for shop in shops]
+    assert {len(one) for one in spread} == {1}
+    assert {group for ((_, group),) in spread} == set(client.shard_map().owners)
+    listed = next(client.primitives("st", together="shöp 7"))
+    assert (listed.together, listed.own_name) == ("shöp 7", "stock")
+    handle = client.counter(listed.name)
+    assert (handle.together, handle.name, handle.get()) == ("shöp 7", "stock", 7)
+
+
+def test_what_lies_together_moves_as_a_whole_while_transactions_go_on(client, run) -> None:
+    shop = client.together("shop that moves")
+    left, right = shop.counter("left"), shop.counter("right")
+    shop.transact((left.get,), (right.get,))
+    (place,) = json.loads(run("locate", "--together", shop.key, "left", "-w", "json")[1])
+    other = min(set(client.shard_map().owners) - {place["group"]})
+    with ThreadPoolExecutor(1) as pool:
+        moving, count = pool.submit(run, "slot", "move", str(place["slot"]), str(other)), 0
+        while not moving.done() or count < 5:
+            count += 1
+            assert shop.transact((left.add, -1), (right.add, 1), timeout=60) == (-count, count)
+        assert moving.result()[0] == 0
+    rows = json.loads(run("locate", "--together", shop.key, "right", "-w", "json")[1])
+    assert (rows[0]["slot"], rows[0]["group"]) == (place["slot"], other)
+
+
+def test_the_command_line_changes_all_or_nothing(run) -> None:
+    shop = ("--together", "shop of shells")
+    sell = ("counter add stock -1", "work-queue submit shipping '{\"id\": 7}' --priority 2")
+    code, output, _ = run("transact", *shop, *sell, "map put sold 7 yes --if-absent", "-w", "json")
+    assert (code, [row["prints"] for row in json.loads(output)]) == (0, ["-1", "1", None])
+    code, _, errors = run("transact", *shop, *sell, "map put sold 7 again --if-absent")
+    assert code == 4 and "step 3, `map put sold 7 again --if-absent`, did not meet its condition" in errors
+    for wrong, text in [
+        ("queue take orders", "it waits"), ("lock run till", "runs a program"), ("status now", "with a type"),
+        ("map items sold", "page by page"), ("counter add stock x", "'counter add stock x'"),
+        ("counter", "as one argument"), ("map put sold 'open", "closing quotation"), ("map sell", "put, get"),
+        ("counter get stock --url quorate://127.0.0.1:1", "global options"),
+    ]:  # fmt: skip
+        code, _, errors = run("transact", *shop, *sell, wrong)
+        assert code == 2 and text in errors, wrong
+    assert run(*shop, "counter", "get", "stock")[:2] == (0, "-1\n")
+    code, _, errors = run("transact", *sell)
+    assert code == 2 and "does not lie together" in errors
+    assert "'stock' of 'shop of shells'" in run("primitive", "ls", *shop)[1]
+    assert run("counter", "get", "stock", "--together", "")[0] == 2

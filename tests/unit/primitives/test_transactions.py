@@ -1,0 +1,391 @@
+"""Transactions, through handles over a group in the process."""
+
+from __future__ import annotations
+
+import inspect
+from typing import Any
+
+import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
+
+import quorate
+from quorate import Check, NotApplied, Put, step
+from quorate.primitives.handle import Taking
+from quorate.primitives.holding import Held
+from quorate.router.client.openers import Openers
+from quorate.router.client.together import Together
+from tests.helpers.local_group import Group
+from tests.helpers.local_port import LocalPort
+
+
+class Shop(Together):
+    """The primitives of one key, as one client has them."""
+
+    def __init__(self, group: Group, key: str = "shop 17") -> None:
+        self.group_of_raft, self.port = group, LocalPort(group)
+        self.client = Openers("", self.port)
+        super().__init__(self.client, key)
+
+    def other(self) -> Shop:
+        """The same for another client."""
+        return Shop(self.group_of_raft, self.key)
+
+
+@pytest.fixture
+def shop() -> Shop:
+    return Shop(Group())
+
+
+async def test_all_steps_take_effect_in_order_with_one_revision(shop: Shop) -> None:
+    stock, shipping, audit = shop.counter("stock"), shop.work_queue("shipping"), shop.log("audit")
+    await shop.transact((stock.set, 5), (shipping.size,), (audit.size,))
+    before = shop.group_of_raft.applier.revision
+    async with audit.watch() as entries, shipping.watch() as tasks:
+        assert await shop.transact(
+            (stock.add, -1), step(shipping.submit, "order", priority=3), (audit.append, "sold"),
+            (audit.append, "twice"), (stock.get,),
+        ) == (4, 1, 0, 1, 4)  # fmt: skip
+        events = [await anext(tasks), await anext(entries), await anext(entries)]
+    assert [event.value for event in events] == ["order", "sold", "twice"]
+    assert {event.revision for event in events} == {before + 1} == {shop.group_of_raft.applier.revision}
+    assert await shop.transact() == ()
+
+
+async def test_a_condition_that_is_not_met_undoes_the_steps_before_it(shop: Shop) -> None:
+    stock, shipping, prices = shop.counter("stock"), shop.work_queue("shipping"), shop.map("prices")
+    taken = []
+
+    async def work() -> None:
+        taken.append(await shop.other().work_queue("shipping").take())
+
+    async with trio.open_nursery() as nursery, prices.watch() as events:
+        nursery.start_soon(work)
+        await wait_all_tasks_blocked()
+        with pytest.raises(NotApplied, match=r"step 3, compare_and_set\(\) of <counter stock of") as info:
+            await shop.transact(
+                (shipping.submit, "never"), step(prices.put, "a", 1, ttl=1), (stock.compare_and_set, 7, 6)
+            )
+        assert (info.value.index, info.value.__cause__) == (2, None)
+        await wait_all_tasks_blocked()
+        assert not taken, "the waiting worker got nothing"
+        await shop.transact((shipping.submit, "order"), (prices.put, "b", 2))
+        assert (await anext(events)).key == "b"
+    assert [(task.id, task.value) for task in taken] == [(1, "order")]
+
+
+async def test_the_error_of_a_step_is_the_cause(shop: Shop) -> None:
+    stock, prices, full = shop.counter("stock"), shop.map("prices"), shop.queue("full", capacity=1)
+    for failing, kind in [
+        ((stock.add, 2**63 - 1), quorate.OverflowRefused), ((prices.increment, "a"), TypeError),
+        ((full.offer, 2), quorate.QueueFull), ((shop.list("empty").pop,), IndexError),
+    ]:  # fmt: skip
+        with pytest.raises(NotApplied, match=r"step 4, .* failed: ") as info:
+            await shop.transact((stock.add, 1), (prices.put, "a", "text"), (full.offer, 1), failing)
+        assert type(info.value.__cause__) is kind
+    assert await shop.transact((stock.get,), (prices.get, "a"), (full.size,)) == (0, None, 0)
+
+
+async def test_a_task_is_completed_with_its_result_or_not_at_all(shop: Shop) -> None:
+    jobs, results = shop.work_queue("jobs"), shop.map("results")
+    await jobs.submit_many([1, 2, 3, 4])
+    first, removed, third, fourth = await jobs.take_many(4)
+    await jobs.remove(removed.id)
+    for complete in [(removed.complete,), (removed.complete,), (jobs.complete_many, [first, removed])]:
+        with pytest.raises(NotApplied) as info:
+            await shop.transact((results.put, "a", 1), complete)
+        assert info.value.index == 1
+    await jobs.remove(third.id)
+    with pytest.raises(NotApplied):
+        await shop.transact((jobs.complete_many, [fourth, third]))
+    assert [task.state for task in (first, removed, third, fourth)] == [
+        "connected", "lost", "lost", "connected",
+    ]  # fmt: skip
+    assert await results.size() == 0
+    async with first:
+        assert (await shop.transact((first.complete,), (results.put, "a", 1)))[0] is True
+    assert (await jobs.stats()).completed == 1
+
+
+async def test_a_lock_that_was_not_released_is_still_held_and_guards_its_block(shop: Shop) -> None:
+    with pytest.raises(quorate.SessionLost), trio.fail_after(60):
+        async with shop.lock("till") as grant:
+            with pytest.raises(NotApplied):
+                await shop.transact((grant.release,), (shop.map("m").remove, "missing"))
+            assert grant.state == "connected" and await shop.other().lock("till").try_acquire() is None
+            shop.port.lose()
+            await trio.sleep_forever()
+
+
+async def test_a_lock_that_is_lost_stops_the_transaction(shop: Shop) -> None:
+    grant, audit = await shop.lock("till").acquire(), shop.log("audit")
+    shop.port.lose()
+    with pytest.raises(NotApplied):
+        await shop.transact((audit.append, "closed"), (grant.release,))
+    assert await audit.size() == 0
+
+
+async def test_a_cancelled_transaction_gives_back_what_it_took(shop: Shop) -> None:
+    orders, jobs = shop.queue("orders"), shop.work_queue("jobs")
+    till, done = shop.lock("till"), shop.counter("done")
+    await shop.transact((orders.offer_many, "abc"), (jobs.submit, 1), (till.holder,), (done.get,))
+    shop.port.delivers = False
+    async with trio.open_nursery() as nursery:
+        taking = (orders.poll,), (orders.poll,), (jobs.try_take,), (till.try_acquire,)
+        nursery.start_soon(shop.transact, *taking, (done.add, 1))
+        await wait_all_tasks_blocked()
+        assert await till.holder() is not None
+        nursery.cancel_scope.cancel()
+    shop.port.open()
+    assert [element async for element in orders] == ["a", "b", "c"]
+    assert (await till.holder(), (await jobs.take()).attempt, await done.get()) == (None, 1, 1)
+
+
+async def test_a_grant_can_be_released_after_a_transaction_that_never_left(shop: Shop) -> None:
+    grant = await shop.lock("till").acquire()
+    shop.port.sends = False
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(shop.transact, (grant.release,))
+        await wait_all_tasks_blocked()
+        nursery.cancel_scope.cancel()
+    shop.port.open()
+    assert await grant.release()
+
+
+async def test_a_primitive_that_another_client_deleted_is_created_again(shop: Shop) -> None:
+    stock, audit = shop.counter("stock"), shop.log("audit")
+    await shop.transact((stock.add, 5), (audit.append, 1))
+    await shop.other().log("audit").delete()
+    assert await shop.transact((stock.add, 1), (audit.append, 2)) == (6, 0)
+
+
+async def test_checks_of_a_key_space_stop_the_transaction_unless_it_has_other_steps(shop: Shop) -> None:
+    keys, etcd, count = shop.kv("keys"), shop.etcd("etcd"), shop.counter("count")
+    await shop.transact((keys.put, "a", {"x": 1, "y": 2}), (etcd.put, "a", "1"))
+    for unmet in [(keys.put_if_absent, "a", 1), (etcd.put_if_absent, "a", "2")]:
+        with pytest.raises(NotApplied):
+            await shop.transact((count.add, 1), unmet)
+    either = step(keys.transact, [Check("a", exists=False)], [Put("b", 1)], [Put("c", 1)])
+    assert not (await shop.transact(either))[0].held
+    same = step(keys.transact, [Check("a", value={"y": 2, "x": 1})], [Put("b", 1)])
+    assert (await shop.transact((count.add, 1), same))[0] == 1
+
+
+async def test_an_error_after_the_transaction_took_effect_is_the_result_of_its_step(shop: Shop) -> None:
+    count, missing = await shop.transact((shop.counter("n").add, 1), (shop.list("empty").get, 3))
+    assert count == 1 and isinstance(missing, IndexError)
+
+
+async def test_a_call_that_needs_several_commands_changes_nothing(shop: Shop) -> None:
+    count, many = shop.counter("count"), range(2000)
+    for method, items in [
+        (shop.work_queue("w").submit_many, many), (shop.log("log").append_many, many),
+        (shop.queue("q").offer_many, many), (shop.list("l").extend, many), (shop.set("s").add_all, many),
+        (shop.set("s").retain_all, many), (shop.counter_map("c").add_many, many),
+        (shop.map("m").put_many, dict.fromkeys(many)), (shop.multimap("mm").put_many, list(enumerate(many))),
+    ]:  # fmt: skip
+        with pytest.raises(quorate.TooLarge, match="of these 2000 items: split it"):
+            await shop.transact((count.add, 1), (method, items))
+    await shop.set("s").add_all(many)
+    await shop.counter_map("c").add_many(dict.fromkeys(many, 0))
+    await shop.work_queue("w").submit_many(many)
+    for leaves_a_rest in [
+        step(shop.set("s").retain_all, []), step(shop.counter_map("c").remove_zeros),
+        step(shop.work_queue("w").clear, waiting_only=True),
+    ]:  # fmt: skip
+        with pytest.raises(NotApplied, match="changes too much: split it"):
+            await shop.transact((count.add, 1), leaves_a_rest)
+    assert await shop.transact((count.get,), (shop.set("s").size,)) == (0, 2000)
+
+
+async def test_steps_that_cannot_be_one_transaction_are_refused_with_the_remedy(shop: Shop) -> None:
+    add, client = (shop.counter("stock").add, 1), shop.client
+    for wrong, kind, text in [
+        ((Together(client, "shop 18").counter("stock").add, 1), ValueError, "together with 'stock' of"),
+        ((client.counter("stock").add, 1), ValueError, "does not lie together"),
+        ((shop.counter("stock", namespace="other").add, 1), ValueError, "same key and namespace"),
+        ((shop.other().counter("stock").add, 1), ValueError, "another client"),
+        ((shop.map("m").items,), ValueError, "no single answer"), ((print, 1), ValueError, "no method of a"),
+        ((shop.map("m").put, "a", object()), TypeError, "object"), ([add], TypeError, r"write \* before"),
+        ((shop.lock("l", reentrant=True).try_acquire,), ValueError, "reentrant"),
+        (4, TypeError, "do not call the method"), ((lambda: 1,), TypeError, "a step is a method"),
+    ]:  # fmt: skip
+        with pytest.raises(kind, match=text):
+            await shop.transact(add, wrong)
+    with pytest.raises(ValueError, match="an earlier call changes the same primitive"):
+        await shop.transact(add, *[(shop.semaphore("s", permits=2).try_acquire,)] * 2)
+    with pytest.raises(ValueError, match="spread over partitions"):
+        await client.transact((client.map("spread").put, "a", 1))
+    with pytest.raises(quorate.TooLarge, match="65 steps"):
+        await shop.transact(*[add] * 65)
+    with pytest.raises(ValueError, match="have no partitions"):
+        shop.map("m", partitions=4)
+    assert await shop.counter("stock").get() == 0
+    assert not await client.map("spread").exists()
+    pinned = client.map("pinned", pinned=True)
+    assert (await client.transact((pinned.put, "a", 1), (pinned.increment, "a")))[1] == 2
+
+
+# --- Every method -----------------------------------------------------------------------------------------
+
+MAP = {
+    "add_once": ("n", "x"), "clear": (), "compare_and_set": ("a", 1, 2), "contains": ("a",), "entry": ("a",),
+    "get": ("a",), "get_and_put": ("a", 2), "get_many": (["a", "b"],), "increment": ("a",), "pop": ("a",),
+    "put": ("b", 2), "put_if_absent": ("b", 2), "put_many": ({"b": 1},), "remove": ("a",), "replace": None,
+    "set_ttl": ("a", 5), "size": (), "ttl": ("a",),
+}  # fmt: skip
+SET = {
+    "add": ("b",), "add_all": ("bc",), "clear": (), "contains": ("a",), "discard_all": (["a"],),
+    "remove": ("a",), "retain_all": ([],), "size": (),
+}  # fmt: skip
+SORTED = {
+    "append": ("p",), "ceiling": ("a",), "count": (), "first": (), "floor": ("a",), "higher": ("",),
+    "last": (), "lower": ("z",), "pop_first": (), "pop_last": (),
+}  # fmt: skip
+KEYS = {
+    "contains": ("a",), "entry": ("a",), "get": ("a",), "history": (), "put": ("b", "2"), "size": (),
+    "put_if_absent": ("b", "2"), "remove": ("a",), "replace": None, "transact": ([], []), "compact": (2,),
+    "remove_range": ("a", "b"),
+}  # fmt: skip
+ARGUMENTS: dict[str, dict[str, Any]] = {
+    "Map": MAP, "SortedMap": MAP | SORTED | {"append": ("p", 1)},
+    "Set": SET | {"add_all": (["b", "c"],)},
+    "SortedSet": SET | SORTED | {"add_all": (["b"],)},
+    "Counter": {"add": (2,), "compare_and_set": (0, 1), "get_and_add": (2,), "set": (3,)},
+    "Value": {"compare_and_set": (1, 2), "get_and_set": (2,), "replace": None, "set": (2,)},
+    "Queue": {"offer": (2,), "offer_many": ([2, 3],)},
+    "List": {
+        "append": (2,), "extend": ([2],), "get": (0,), "index": (1,), "insert": (0, 2), "remove": (1,),
+        "set": (0, 2),
+    },
+    "WorkQueue": {
+        "complete_many": ([],), "get": (1,), "remove": (1,), "retry": (2,), "submit": (1,),
+        "submit_many": ([1, 2],), "take_many": (2,),
+    },
+    "Task": {"extend": (5,)}, "Semaphore": {"resize": (3,)},
+    "CounterMap": {
+        "add": ("a", 1), "add_many": ({"b": 1},), "compare_and_set": ("a", 1, 2), "contains": ("a",),
+        "decrement": ("a",), "discard": ("a",), "get": ("a",), "get_and_add": ("a", 1), "get_many": (["a"],),
+        "increment": ("a",), "remove": ("a",), "set": ("a", 4),
+    },
+    "Multimap": {
+        "contains": ("a", 1), "contains_key": ("a",), "count": ("a",), "get": ("a",), "put": ("a", 2),
+        "put_many": ([("b", 1)],), "remove": ("a", 1), "remove_all": ("a",), "replace_values": ("a", [3]),
+    },
+    "Group": {
+        "forget": ("nobody",), "join": ("b",), "member": ("a",), "send": ("a", 1), "send_all": (1,),
+        "send_any": (1,), "try_join": ("b",),
+    },
+    "Membership": {"acknowledge": (quorate.Message(1, None),), "update": ("new",)},
+    "Election": dict.fromkeys(("anoint", "demote", "evict", "promote"), (1,)), "IdGenerator": {"take": (2,)},
+    "Log": {
+        "append": (2,), "append_many": ([2, 3],), "forget": ("c",), "get": (0,), "save": ("c", 1),
+        "saved": ("c",), "trim": (1,),
+    },
+    "Machine": {"ask": ("total",), "call": ("add", 1)},
+    "Tree": {
+        "contains": ("/a",), "create": ("/b", 1), "entry": ("/a",), "get": ("/a",), "put": ("/a", 2),
+        "remove": ("/a",), "set": ("/a", 2),
+    },
+    "Kv": KEYS | {"grant": (5,), "keep_history": (5,)},
+    "Etcd": KEYS | {"grant": (5,), "lease": (7,), "lease_keys": (7,), "renew": (7,), "revoke": (7,)},
+}  # fmt: skip
+"""For each class, the arguments of the methods that need some. None: a key, a value and their revision."""
+REFUSED = {
+    "it may wait": "acquire take take_many stand wait enter receive send send_any Round.leave",
+    "it may wait for the id": "Group.join", "it waits for": "wait_for wait_for_change send_all",
+    "it reads and then writes": "compute",
+    "it lists and then": "SortedMap.remove_range SortedSet.remove_range",
+    "it tries two commands": "Tree.put", "it takes ids from a stock": "IdGenerator.next",
+    "it may end several terms": "Election.resign", "it runs a class of yours": "Machine.ask Machine.call",
+    "it concerns several locks": "Locks.acquire Locks.try_acquire HeldLocks.release",
+    "it removes the name": "delete", "a transaction creates its": "exists",
+    "it concerns the client": "position",
+}  # fmt: skip
+"""By reason: the methods that cannot be steps."""
+METHODS = [
+    (name, method)
+    for name in sorted(quorate.__all__)
+    if inspect.isclass(kind := getattr(quorate, name)) and issubclass(kind, Taking)
+    for method, _ in inspect.getmembers(kind, inspect.iscoroutinefunction)
+    if not method.startswith("_") and (name == "Map" or method not in ("exists", "delete", "position"))
+]
+
+
+async def prepared(shop: Shop, kind: str) -> Any:
+    """An object of this class, whose primitive has something in it."""
+    keyed = {"Map": shop.map, "SortedMap": shop.sorted_map, "Multimap": shop.multimap}
+    grants = {"KeyGrant": "KeyLock", "Grant": "Lock", "HeldLocks": "Locks", "Permit": "Semaphore"}
+    grants |= {"ReadGrant": "ReadLock", "WriteGrant": "WriteLock"}
+    if kind in grants:
+        return await (await prepared(shop, grants[kind])).acquire()
+    if kind in keyed or kind in ("Kv", "Etcd", "KeyLock", "KvLease"):
+        handle = {**keyed, "Etcd": shop.etcd, "KeyLock": shop.map}.get(kind, shop.kv)("p")
+        await handle.put("a", "1" if kind == "Etcd" else 1)
+        if kind == "Etcd":
+            await handle.grant(5, lease=7)
+        if kind == "KvLease":
+            return await handle.grant(5)
+        return handle.lock("a") if kind == "KeyLock" else handle
+    if kind in ("WorkQueue", "Task"):
+        handle = shop.work_queue("p")
+        await handle.submit(1)
+        await handle.submit(2, delay=5)
+        return handle if kind == "WorkQueue" else await handle.take()
+    if kind in ("Election", "Term", "Group", "Membership"):
+        handle = shop.election("p") if kind in ("Election", "Term") else shop.group("p")
+        held = await (handle.stand() if kind in ("Election", "Term") else handle.join("a"))
+        return handle if kind in ("Election", "Group") else held
+    if kind in ("ReadLock", "WriteLock", "Locks", "Round"):
+        both = shop.read_write_lock("p")
+        others = {"ReadLock": both.read(), "WriteLock": both.write()}
+        others["Locks"] = quorate.Locks(shop.port, "", [shop.lock("p")._ref.name])
+        return others[kind] if kind in others else await shop.barrier("p", parties=1).enter()
+    handle = shop.open(getattr(quorate, kind).NAME, "p")
+    fill = {"Set": ("add", "a"), "SortedSet": ("add", "a"), "Value": ("set", 1), "Queue": ("offer", 1)}
+    fill |= {"List": ("append", 1), "CounterMap": ("set", "a", 1), "Log": ("append", 1)}
+    fill |= {"Tree": ("create", "/a", 1)}
+    if kind in fill:
+        await getattr(handle, fill[kind][0])(*fill[kind][1:])
+    return handle
+
+
+async def called(kind: str, name: str, *, as_step: bool) -> tuple[Any, dict[bytes, bytes]]:
+    """The result of a method in a new group, and the rows of the primitive afterwards."""
+    shop = Shop(Group())
+    owner = await prepared(shop, kind)
+    waits = {"compute": ("a", abs) if "Map" in kind else (abs,), "wait_for": (["a"],)}
+    arguments, options = ARGUMENTS.get(kind, {}).get(name, waits.get(name, ())), {}
+    if name == "wait_for_change":
+        arguments = ({"a": 0},)
+    elif arguments is None:
+        key = () if kind == "Value" else ("a",)
+        entry = await owner.entry(*key)
+        arguments, options = (*key, "2"), {"revision": entry[2] if kind == "Etcd" else entry.revision}
+    method = getattr(owner, name)
+    if hasattr(owner, "_ref") and owner._ref.primitive is None and kind != "Machine":
+        await shop.port.spread(owner._ref, (), create=True)
+    if as_step:
+        try:
+            (result,) = await shop.transact(step(method, *arguments, **options))
+        except NotApplied:
+            result = False
+    else:
+        if (kind, name) == ("Kv", "history"):  # It tells the latest revision, and a transaction is one more.
+            await shop.port.spread(shop.counter("other")._ref, (), create=True)
+        result = await method(*arguments, **options)
+    own = owner._ref.primitive.to_bytes()
+    rows = {key: row for key, row in shop.group_of_raft.state().items() if key[2:12] == own}
+    return repr(result) if isinstance(result, Held) else result, rows
+
+
+@pytest.mark.parametrize(("kind", "name"), METHODS)
+async def test_each_method_does_as_a_step_what_it_does_alone_or_says_why_not(kind: str, name: str) -> None:
+    reasons = [reason for reason, names in REFUSED.items() if f"{kind}.{name}" in names.split()]
+    if not reasons and (kind, name) != ("IdGenerator", "take"):
+        reasons = [reason for reason, names in REFUSED.items() if name in names.split()]
+    if reasons:
+        with pytest.raises(ValueError, match=f"{name}.* cannot be a step of a transaction: {reasons[0]}"):
+            await called(kind, name, as_step=True)
+    else:
+        assert await called(kind, name, as_step=True) == await called(kind, name, as_step=False)
