@@ -32,7 +32,7 @@ CALLS: Final = (
     "sorted-map", "sorted-set",
     "log",
     "tree",
-    "kv",
+    "kv", "transaction",
 )  # fmt: skip
 """Workloads in which each caller repeats one operation."""
 SCENARIOS: Final = {

@@ -16,6 +16,7 @@ from quorate.primitives.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX
 from quorate.primitives.map import Map
 from quorate.router.client.client import Client, connect
 from quorate.router.client.openers import Openers
+from quorate.router.client.together import Together
 
 ENTRIES: Final = "bench-entries"
 WRITES_OF_TEN: Final = 1
@@ -24,6 +25,8 @@ PERMITS: Final = 8
 """Permits of the semaphore that all callers share."""
 HISTORY_SECONDS: Final = 10
 """How long the key space keeps its history."""
+SHOPS: Final = PARTITIONS_DEFAULT
+"""Keys under which transactions change primitives: as many as the map of ``write`` has partitions."""
 _BATCH_BYTES: Final = 1 << 18
 TASKS_WAITING: Final = 10_000
 """Tasks that wait in a work queue all the time."""
@@ -84,7 +87,7 @@ def operation(client: Openers, url: str, shape: Shape, caller: int) -> Operation
         "sorted-map": _append, "sorted-set": _search,
         "log": _log,
         "tree": _grow,
-        "kv": _transact,
+        "kv": _transact, "transaction": _change_three,
     }  # fmt: skip
     if shape.workload == "sessions":
         return _session(url, shape, caller)
@@ -182,6 +185,8 @@ def _work(client: Openers, shape: Shape, caller: int) -> Operation:
         await task.complete()
 
     return job
+
+
 def _append(client: Openers, shape: Shape, caller: int) -> Operation:
     jobs, value = client.sorted_map("bench-sorted"), value_of(shape)
 
@@ -267,6 +272,14 @@ def _transact(client: Openers, shape: Shape, caller: int) -> Operation:
         [Check(keys[draw(count)], exists=True)],
         [Put(keys[draw(count)], written), Put(keys[draw(count)], written)],
     )
+
+
+def _change_three(client: Openers, shape: Shape, caller: int) -> Operation:
+    shop = Together(client, f"bench-shop-{caller % SHOPS}")
+    put, add, append = shop.map("orders").put, shop.counter("stock").add, shop.log("books").append
+    draw, value = random.Random(caller).random, value_of(shape)
+    keys, count = key_names(shape.keys), shape.keys
+    return lambda: shop.transact((put, keys[int(draw() * count)], value), (add, -1), (append, caller))
 
 
 def _session(url: str, shape: Shape, caller: int) -> Operation:

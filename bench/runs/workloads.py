@@ -110,6 +110,11 @@ WORKLOADS: Final[dict[str, Workload]] = {
         " third one",
         unit="transactions", has_values=True,
     ),
+    "transaction": Workload(
+        title="put an entry of a map, add to a counter and append to a log, at once; callers share 16 keys"
+        " under which these lie together",
+        unit="transactions", has_values=True,
+    ),
     "fanout": Workload(
         title="an event reaches one of 1,000 watchers, each with its own connection; callers are writers, and"
         " a latency is that of a put until the last watcher has its event",
