@@ -241,6 +241,46 @@ def test_each_due_job_of_a_schedule_runs_once_on_one_of_two_machines(
         assert listing.line().endswith(" later")
 
 
+def test_the_outbox_ships_each_order_once_while_nodes_and_programs_are_killed() -> None:
+    orders = [f"order {number}" for number in range(300)]
+    with quorate.testing.cluster() as cluster, cluster.blocking_client() as client:
+        url, shop = cluster.url, client.together("shop 17")
+        totals, stock = shop.counter_map("totals"), shop.counter("stock")
+        shipping = shop.work_queue("shipping")
+
+        def run(*arguments: str) -> str:
+            with example(url, "outbox", *arguments) as running:
+                assert running.process.wait(timeout=120) == 0
+            return running.rest()[-1]
+
+        def shipped() -> int:
+            parts = shop.transact((totals.get, "shipped"), (stock.get,), (shipping.size,), timeout=60)
+            assert sum(parts) == 290
+            return parts[0]
+
+        assert run("stock", "290") == "290 received = 290 in stock + 0 to ship + 0 shipped"
+        for number, node in enumerate(cluster.nodes):
+            before, ids = shipped(), orders[: 100 * number + 100]
+            with (
+                example(url, "outbox", "ship"),
+                example(url, "outbox", "order", *ids),
+                example(url, "outbox", "order", *reversed(ids)),
+            ):
+                until(lambda: shipped() >= before + 5)  # noqa: B023
+                node.kill()
+                before = shipped()
+                until(lambda: shipped() > before or shop.set("orders").size() >= min(len(ids), 290))  # noqa: B023
+            node.start().wait()
+        with example(url, "outbox", "ship"):
+            run("order", *orders)
+            until(lambda: shipped() == 290)
+        assert run("books") == "290 received = 0 in stock + 0 to ship + 290 shipped"
+        books = [entry.value for entry in shop.log("books").read()]
+    sold, sent = (sorted(id for kind, id in books if kind == wanted) for wanted in ("sold", "shipped"))
+    assert sold == sent
+    assert len(sold) == len(set(sold)) == 290
+
+
 def test_programs_share_sites_anew_when_one_joins_or_is_killed(quorate_url: str) -> None:
     sites = {f"{letter}.org" for letter in "abcdefgh"}
 

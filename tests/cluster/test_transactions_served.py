@@ -11,6 +11,7 @@ import pytest
 import quorate
 import quorate.blocking
 from quorate import step
+from tests.helpers.devprocess import quorate as command
 
 pytestmark = pytest.mark.cluster
 
@@ -89,18 +90,18 @@ def test_each_key_has_names_of_its_own_in_one_slot_and_keys_are_spread(client) -
     assert (handle.together, handle.name, handle.get()) == ("shöp 7", "stock", 7)
 
 
-def test_what_lies_together_moves_as_a_whole_while_transactions_go_on(client, run) -> None:
+def test_what_lies_together_moves_as_a_whole_while_transactions_go_on(node, client, run) -> None:
     shop = client.together("shop that moves")
     left, right = shop.counter("left"), shop.counter("right")
     shop.transact((left.get,), (right.get,))
     (place,) = json.loads(run("locate", "--together", shop.key, "left", "-w", "json")[1])
     other = min(set(client.shard_map().owners) - {place["group"]})
     with ThreadPoolExecutor(1) as pool:
-        moving, count = pool.submit(run, "slot", "move", str(place["slot"]), str(other)), 0
+        moving, count = pool.submit(command, "slot", "move", str(place["slot"]), str(other), url=node.url), 0
         while not moving.done() or count < 5:
             count += 1
             assert shop.transact((left.add, -1), (right.add, 1), timeout=60) == (-count, count)
-        assert moving.result()[0] == 0
+        assert moving.result().returncode == 0, moving.result().stderr
     rows = json.loads(run("locate", "--together", shop.key, "right", "-w", "json")[1])
     assert (rows[0]["slot"], rows[0]["group"]) == (place["slot"], other)
 

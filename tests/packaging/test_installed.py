@@ -25,6 +25,7 @@ pytestmark = pytest.mark.cluster
 FOLDERS = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
 PROGRAM = """\
 import sys
+from typing import assert_type
 
 import trio
 
@@ -42,6 +43,12 @@ async def main(url: str) -> None:
             token: int = grant.token
         entry = await names.entry("own")
         assert entry is not None and token > 0
+        shop = client.together("shop")
+        left, task_id = await shop.transact(
+            quorate.step(shop.counter("stock").add, -1), quorate.step(shop.work_queue("shipping").submit, "a")
+        )
+        assert_type(left, int)
+        assert (left, task_id) == (-1, 1)
         print(entry.value)
 
 
@@ -199,4 +206,7 @@ def test_a_program_passes_strict_type_checks_against_the_installed_package(
     assert "Success" in call(*mypy, "program.py", cwd=project)
     (project / "wrong.py").write_text(PROGRAM.replace("token: int", "token: str"))
     with pytest.raises(AssertionError, match="Incompatible types in assignment"):
+        call(*mypy, "wrong.py", cwd=project)
+    (project / "wrong.py").write_text(PROGRAM.replace(".add, -1", ".add, 'one'"))
+    with pytest.raises(AssertionError, match='to "step" has incompatible type "str"'):
         call(*mypy, "wrong.py", cwd=project)
