@@ -1,4 +1,5 @@
-"""What the pages name exists: files, folders, modules, `make` targets. And no kind of fault is left out."""
+"""What the pages name exists: files, folders, modules, methods, `make` targets. And no kind of fault is left
+out."""
 
 from __future__ import annotations
 
@@ -23,6 +24,7 @@ TARGET = re.compile(r"\bmake ([a-z][a-z-]*)")
 SOURCES = {path.name for folder in FOLDERS for path in (ROOT / folder).rglob("*.py")}
 CREATED = re.compile(r"<!-- file: (\S+) -->")
 """A file that the page has its reader write."""
+MEMBER = re.compile(r"`([A-Z][a-z]\w+)\.(\w+)`")
 
 
 def missing(text: str) -> set[str]:
@@ -42,6 +44,27 @@ def missing(text: str) -> set[str]:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_what_a_page_names_is_in_the_repository(page: Path) -> None:
     assert missing(page.read_text(encoding="utf-8")) == set()
+
+
+def missing_members(text: str) -> set[str]:
+    """Each ``Class.member`` on a page for which no file has both the class and the member."""
+    paths = [path for folder in FOLDERS if folder != "tests" for path in (ROOT / folder).rglob("*.py")]
+    sources = [path.read_text(encoding="utf-8") for path in paths]
+    return {
+        f"{name}.{member}"
+        for name, member in MEMBER.findall(text)
+        if not any(
+            re.search(rf"^class {name}\b", source, re.MULTILINE)
+            and re.search(rf"(def |self\.){member}\b", source)
+            for source in sources
+            if f"class {name}" in source
+        )
+    }
+
+
+def test_the_methods_that_the_architecture_names_exist() -> None:
+    assert missing_members((ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")) == set()
+    assert missing_members("`Engine.round` `Engine.gone` `Gone.round`") == {"Engine.gone", "Gone.round"}
 
 
 def test_a_wrong_name_is_noticed() -> None:
