@@ -35,7 +35,7 @@ from quorate.shards.group.proposals import Waiters
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.requests import Origin
 from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.store import Batch, StoreDamaged, StoredReplica, StoredStates
+from quorate.shards.ports.store import Batch, StateWrites, StoreDamaged, StoredReplica, StoredStates
 
 CUT_MIN: Final = 64
 """Fewer entries are not worth a cut, unless the tail itself is smaller."""
@@ -398,7 +398,7 @@ class StateSink:
 
     __slots__ = ("_batch", "_epoch", "_group")
 
-    def __init__(self, batch: Batch, group: GroupId, epoch: int) -> None:
+    def __init__(self, batch: StateWrites, group: GroupId, epoch: int) -> None:
         self._batch, self._group, self._epoch = batch, group, epoch
 
     def put(self, key: bytes, value: bytes) -> None:

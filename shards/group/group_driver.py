@@ -54,7 +54,7 @@ from quorate.shards.messages.wire import encode_read_reply
 from quorate.shards.ports.effects import Priority
 from quorate.shards.ports.requests import NO_REPLY
 from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.ports.store import Batch, Store, StoredReplica
+from quorate.shards.ports.store import Batch, StoredReplica, TimedGroups
 
 
 class GroupDriver:
@@ -62,7 +62,7 @@ class GroupDriver:
 
     def __init__(
         self, node: NodeId, stored: StoredReplica, replica: Replica, applier: Applier | None,
-        store: Store, nodes: dict[ReplicaId, NodeId], former: GroupDriver | None = None,
+        store: TimedGroups, nodes: dict[ReplicaId, NodeId], former: GroupDriver | None = None,
         turns: TimerTurns | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
     ) -> None:  # fmt: skip
         """``applier``: None to open it with ``opener`` when it is needed.

@@ -49,18 +49,8 @@ class StateView(Protocol):
         """Yields the rows with ``start <= key`` and, unless ``end`` is None, ``key < end``."""
 
 
-class Batch(Protocol):
-    """The writes of one round, for all groups. They take effect together or not at all."""
-
-    @property
-    def is_empty(self) -> bool:
-        """Whether the batch is empty."""
-
-    def append(self, group: GroupId, entries: Sequence[Entry], last_stored: Index) -> None:
-        """Stores entries, and deletes all stored ones from ``entries[0].index`` to ``last_stored``."""
-
-    def hard_state(self, group: GroupId, state: HardState) -> None:
-        """Stores a group's term, vote and commit."""
+class StateWrites(Protocol):
+    """The writes of a batch that change the rows of groups' states."""
 
     def put_state(self, group: GroupId, epoch: int, key: bytes, value: bytes) -> None:
         """Sets a row of a group's state."""
@@ -77,6 +67,20 @@ class Batch(Protocol):
     def drop_rows(self, group: GroupId, epoch: int, first: bytes, last: bytes) -> None:
         """Removes the rows of a group's state from the key ``first`` to ``last``, both included, except those
         set after this call. The cost does not depend on their number."""
+
+
+class Batch(StateWrites, Protocol):
+    """The writes of one round, for all groups. They take effect together or not at all."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the batch is empty."""
+
+    def append(self, group: GroupId, entries: Sequence[Entry], last_stored: Index) -> None:
+        """Stores entries, and deletes all stored ones from ``entries[0].index`` to ``last_stored``."""
+
+    def hard_state(self, group: GroupId, state: HardState) -> None:
+        """Stores a group's term, vote and commit."""
 
     def applied(self, group: GroupId, index: Index, membership: Membership) -> None:
         """Stores the applied index, and the membership as of it."""
@@ -136,17 +140,21 @@ class StoredGroups(StoredStates, Protocol):
         """A group's log. After its replica was destroyed, it is another, empty one."""
 
 
-class Store(StoredGroups, Protocol):
+class TimedGroups(StoredGroups, Protocol):
+    """What a running replica needs: all that is stored of its group, and the group's log time."""
+
+    @property
+    def log_times(self) -> LogTimes:
+        """How far log time has come in each group."""
+
+
+class Store(TimedGroups, Protocol):
     """The store of all replicas of a node. Its methods are synchronous; only the :class:`Syncer` may take
     long."""
 
     @property
     def last_round(self) -> int:
         """The number of the last batch in the store; 0 in a new one. Each batch has the next number."""
-
-    @property
-    def log_times(self) -> LogTimes:
-        """How far log time has come in each group."""
 
     def batch(self, round_number: int) -> Batch:
         """An empty batch for a round."""
