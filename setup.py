@@ -82,7 +82,7 @@ def compiled_modules() -> list[str]:
 
 
 def join_files(core: Extension, is_gcc: bool) -> None:
-    """Has the core's C files compiled in parts of similar size. Each part includes neighbouring modules."""
+    """Joins the core's C files to parts of similar size. Each part includes neighbouring modules."""
     folder = Path(core.sources[0]).parent
     declarations = f'#include "__native_{GROUP}.h"\n#include "__native_internal_{GROUP}.h"\n'
     if is_gcc:
@@ -134,7 +134,7 @@ class BuildCore(build_ext):
             self._build_with(core, COUNTED if self._trains() else [])
 
     def _precompile_python(self, modules: list[Extension]) -> None:
-        """Has the compiler read Python's declarations once for all small extensions."""
+        """Makes the compiler read Python's declarations once for all small extensions."""
         folder = Path(self.build_temp, "declarations").absolute()
         folder.mkdir(parents=True, exist_ok=True)
         (python,) = (path for path in map(Path, self.compiler.include_dirs) if (path / "Python.h").exists())

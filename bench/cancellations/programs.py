@@ -87,7 +87,7 @@ class Program:
         return max(1e-5, self.dice.random() * self._longest_seconds)
 
     def send_signal(self) -> None:
-        """Has ``SIGALRM`` come at a random moment, or at a random step of the next call: a result passes to
+        """Raises ``SIGALRM`` at a random moment, or at a random step of the next call: a result passes to
         the program in too little time for a timer."""
         if self.dice.random() < 0.5:
             signal.setitimer(signal.ITIMER_REAL, self.seconds())

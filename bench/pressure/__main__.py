@@ -178,7 +178,7 @@ def _cpu_seconds(cluster: Nodes) -> float:
 
 
 def slow_readers(cluster: Nodes, arguments: argparse.Namespace) -> None:
-    """Has clients ask for much and read nothing, and measures the memory of the nodes."""
+    """Makes clients ask for much and read nothing, and measures the memory of the nodes."""
     before = _resident_mib(cluster)
     open_after, most = cluster.run(_read_nothing, arguments.readers, cluster)
     print(f"{arguments.readers} clients that do not read: the largest node grew by {most - before:.0f} MiB, "

@@ -125,7 +125,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def _chosen(names: Sequence[str] | None) -> list[str]:
-    """The requested faults, or all that are possible on this machine; prints which are not. Raises
+    """The requested faults, or all that are possible on this computer; prints which are not. Raises
     :class:`CannotRun`."""
     here = possible()
     absent = [name for name in names or LOADED if name not in here]

@@ -55,7 +55,7 @@ class Plan:
 
 @dataclass
 class InjectedFault:
-    """An injected fault. Times are of the machine's monotonic clock."""
+    """An injected fault. Times are of the computer's monotonic clock."""
 
     name: str
     begin: float

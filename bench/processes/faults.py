@@ -29,7 +29,7 @@ class Surroundings:
     nursery: trio.Nursery
     """Runs tasks for the duration of a fault."""
     disks: dict[str, Disk] = field(default_factory=dict)
-    """The special disks of the nodes; empty: the machine's own disk."""
+    """The special disks of the nodes; empty: the computer's own disk."""
     notes: list[str] = field(default_factory=list)
     """Observations for the report."""
 

@@ -15,5 +15,5 @@ LOADED: Final = tuple(REGISTRY)
 
 
 def possible() -> list[str]:
-    """Names of the faults that are possible on this machine."""
+    """Names of the faults that are possible on this computer."""
     return [name for name, kind in REGISTRY.items() if kind.STORE != SLOW or has_fuse()]

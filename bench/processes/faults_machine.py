@@ -1,4 +1,4 @@
-"""Faults of a node's machine: its disk, its files, its clock, and its network's delay."""
+"""Faults of a node's computer: its disk, its files, its clock, and its network's delay."""
 
 from __future__ import annotations
 
@@ -139,7 +139,7 @@ class DiskFull(_Failing):
 
 @fault
 class SlowSync(Fault):
-    """Has syncs of one node, or of all, take up to half a second."""
+    """Makes syncs of one node, or of all, take up to half a second."""
 
     NAME = "slow-sync"
     TOUCHES = "nodes"
@@ -161,7 +161,7 @@ class SlowSync(Fault):
 
 @fault
 class FailingSync(_Failing):
-    """Has syncs of nodes fail. Such a node must end, because its later acknowledgements would not be safe."""
+    """Makes syncs of nodes fail. Such a node must end, since its later acknowledgements would not be safe."""
 
     NAME = "failing-sync"
     STORE = SLOW

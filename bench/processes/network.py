@@ -22,11 +22,11 @@ _NAMESPACES: Final = Path("/run/netns")
 
 
 class CannotRun(Exception):
-    """This machine cannot run the faults; the message says why."""
+    """This computer cannot run the faults; the message says why."""
 
 
 def check_machine() -> None:
-    """Raises :class:`CannotRun` unless this machine supports namespaces and packet filters."""
+    """Raises :class:`CannotRun` unless this computer supports namespaces and packet filters."""
     if os.geteuid() != 0:
         raise CannotRun("network namespaces need root; run this as root")
     missing = [tool for tool in _TOOLS if shutil.which(tool) is None]

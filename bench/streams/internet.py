@@ -214,7 +214,7 @@ class Internet:
                         self.heap.after(self.random.randint(0, RESEND_MS), socket.advance)
 
     def refuse(self, name: str, by: int) -> None:
-        """Has a host refuse connections (1), or undoes that (-1)."""
+        """Makes a host refuse connections (1), or undoes that (-1)."""
         self._refusing[name] = self._refusing.get(name, 0) + by
 
     def reset(self, pick: int, name: str | None = None) -> None:

@@ -182,7 +182,7 @@ class World:
         self.trace("world", what)
 
     async def _finish(self, client: Client, openers: Openers) -> None:
-        """Has each workload judge the outcome."""
+        """Asks each workload to judge the outcome."""
         for at, workload in enumerate(self.workloads):
             await workload.finish(openers, StreamRuntime(self.heap, self.seed.stream(f"finish/{at}")))
 

@@ -88,7 +88,7 @@ class LogWorkload(Workload):
             self._see(LogEntry(index, value, 0))
 
     async def _consume(self, log: Log, runtime: Runtime) -> None:
-        """Has a consumer read for a while. Others may do the same under its name."""
+        """Reads as a consumer for a while. Others may do the same under its name."""
         name = runtime.random.choice(list(self._wanted))
         most = runtime.random.choice((1, 5, 150))
 

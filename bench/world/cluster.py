@@ -93,7 +93,7 @@ class Cluster(Computers[bytes, SimNode]):
         started.start(partial(self._enter, node))
 
     def _enter(self, node: NodeId, engine: Engine) -> None:
-        """Has a node found the cluster, or join it."""
+        """Makes a node found the cluster, or join it."""
         if node in self._joined:
             own, replica, nodes = self._joined[node]
             engine.register(own, None)

@@ -37,7 +37,7 @@ class Owner(Protocol):
         """The time of the client's clock."""
 
     def touch(self) -> None:
-        """Has the core polled, because it was given something to do."""
+        """Schedules a poll of the core, because it was given something to do."""
 
     def after(self, delay_ms: int, action: Any) -> None:
         """Runs an action after a delay."""

@@ -182,7 +182,7 @@ class World:
         return self._open < count
 
     def _finish(self, deadline: int) -> None:
-        """Has each workload judge the outcome."""
+        """Asks each workload to judge the outcome."""
         client = self._new_client()
         for at, workload in enumerate(self.workloads):
             runtime = SimRuntime(self.heap, self.seed.stream(f"finish/{at}"), client)

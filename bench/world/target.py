@@ -82,13 +82,13 @@ class Target(Protocol):
         """Stalls the node's syncs, or lets them complete."""
 
     def set_refusing(self, node: NodeId, refusing: bool) -> None:
-        """Has the store refuse writes, or accept them again."""
+        """Makes the store refuse writes, or accept them again."""
 
     def set_damaged(self, node: NodeId, damaged: bool) -> None:
         """Damages the disk, so that its checksums fail, or repairs it."""
 
     def fail_next_sync(self, node: NodeId) -> None:
-        """Has the next sync fail. The node must stop then."""
+        """Makes the next sync fail. The node must stop then."""
 
     def set_clock_rate(self, node: NodeId, rate_ppm: int) -> None:
         """Sets the rate of the node's clock."""
@@ -101,13 +101,13 @@ class Target(Protocol):
         on."""
 
     def arm(self, node: NodeId, point: str, hits: int) -> None:
-        """Has the process die when it passes the failpoint for the ``hits``-th time from now on."""
+        """Kills the process when it passes the failpoint for the ``hits``-th time from now on."""
 
     def disarm(self, node: NodeId) -> None:
         """Undoes :meth:`arm`."""
 
     def transfer(self, pick: int, to: NodeId) -> NodeId | None:
-        """Has a leader, chosen by ``pick``, transfer its leadership. Returns its node; None: there is no
+        """Asks a leader, chosen by ``pick``, to transfer its leadership. Returns its node; None: there is no
         leader."""
 
     def change(self, kind: str, pick: int) -> None:

@@ -1,4 +1,4 @@
-"""``quorate dev``: runs a cluster on this machine, each node in its own process.
+"""``quorate dev``: runs a cluster on this computer, each node in its own process.
 
 A supervisor starts the nodes, since a user's cluster goes on when a node dies: the node is started again.
 """

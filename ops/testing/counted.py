@@ -45,7 +45,7 @@ class Counted:
 
     @contextmanager
     def counting(self) -> Iterator[None]:
-        """Has the functions count in this block. Outside of it, tests may call them as they are."""
+        """Makes the functions count in this block. Outside of it, tests may call them as they are."""
         former = {function: function.__code__ for function in self._codes}
         try:
             for function, code in self._codes.items():

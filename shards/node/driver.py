@@ -115,7 +115,7 @@ class Waker:
         """What the task does besides rounds."""
 
     def soon(self, work: Callable[[], object]) -> bool:
-        """Has the task do ``work`` before it sleeps, and before its next round: so clients within the process
+        """Makes the task do ``work`` before it sleeps, and before its next round: so clients in the process
         and their callers need no passes of the event loop. Something that is there already is done once.
         Returns False if another task runs, which can wake others instead."""
         if self._is_running:

@@ -289,7 +289,7 @@ class Survivor:
     def _note_lost(
         self, stored: StoredReplica, slots: list[int], last: int, first: int, skipped: int
     ) -> None:
-        """Has key spaces refuse the revisions after the ``last`` one that is left, and primitives skip the
+        """Makes key spaces refuse the revisions after the ``last`` one that is left, and primitives skip the
         numbers that they handed out then. Programs may know them."""
         group, batch = stored.identity.group, self._batch()
         state = self._store.state(group, stored.epoch)
@@ -309,8 +309,8 @@ class Survivor:
         self._write(batch)
 
     def _skip_ids(self, batch: Batch, stored: StoredReplica, slots: list[int], skipped: int) -> None:
-        """Has generators skip ids that will be created in these slots, and etcd's key spaces revisions. They
-        may have existed, too."""
+        """Makes the generators that will be created in these slots skip ids, and etcd's key spaces skip
+        revisions. They may have existed, too."""
         group = stored.identity.group
         state = self._store.state(group, stored.epoch)
         kinds = (
