@@ -32,7 +32,7 @@ from quorate.primitives.kv_watch import EVENTS, Changes
 from quorate.primitives.kv_watch import KeyRange as KeyRange
 from quorate.primitives.many import Walk
 from quorate.primitives.position import Position
-from quorate.primitives.ranges import Bounds, Items, Page, Ranges
+from quorate.primitives.ranges import Bounds, Items, Page, Ranges, refuse_revision_of_missing
 from quorate.primitives.records import U64
 from quorate.primitives.unreadable import Unreadable
 from quorate.primitives.watch import BUFFER_BYTES
@@ -130,6 +130,8 @@ class Kv(WatchedHandle):
         was at that revision."""
         args = [encode_key(key), _revision(revision)]
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
+        if answer is None:
+            refuse_revision_of_missing(self._ref, revision)
         return None if answer is None or answer.code != Code.OK else entry_of(answer.result)
 
     async def contains(
@@ -269,6 +271,7 @@ class Kv(WatchedHandle):
                 self._ref, QueryOp.SIZE, [begin, bounds.end, at], read=read or self._read
             )
             if answer is None:
+                refuse_revision_of_missing(self._ref, revision)
                 return 0
             total += int(U64.unpack_from(answer.result)[0])
             begin, at = answer.result[U64.size :], at or answer.revision
@@ -348,8 +351,8 @@ class Kv(WatchedHandle):
         """Watches the changes from now on; see :class:`~quorate.primitives.watching.Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
-        first change. Raises Compacted if the history begins later, and BadPosition if the key space was
-        deleted and created again since. The other options are those of a map's
+        first change. Raises Compacted if the history begins later or the key space no longer exists, and
+        BadPosition if it was deleted and created again since. The other options are those of a map's
         :meth:`~quorate.primitives.watching.KeyedHandle.watch`.
 
         Besides a map's events there is ``range_removed``: many entries were removed at once. Its value is a

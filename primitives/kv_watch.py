@@ -13,6 +13,7 @@ from quorate.primitives.kv_machine import HEAD, QueryOp
 from quorate.primitives.kv_steps import value_of
 from quorate.primitives.kv_versions import RANGE_REMOVED, lost, lost_text, read_range
 from quorate.primitives.position import Position
+from quorate.primitives.ranges import refuse_revision_of_missing
 from quorate.primitives.records import U64
 from quorate.primitives.reference import Reference
 from quorate.primitives.watch import EventShape, StreamEvent, WatchPort
@@ -84,7 +85,9 @@ class Changes:
     async def __aenter__(self) -> Changes:
         if self._revision is not None:
             now = await self._port.position(self._ref)
-            if now is not None:
+            if now is None:
+                refuse_revision_of_missing(self._ref, self._revision)
+            else:
                 if 0 < self._revision < now.primitive.revision:
                     raise BadPosition(
                         f"{self._ref.name!r} was created after revision {self._revision}: it was deleted"

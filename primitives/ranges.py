@@ -15,7 +15,7 @@ from operator import itemgetter
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.codec import Key, encode_key
-from quorate.primitives.errors import Code, Deleted, TooLarge
+from quorate.primitives.errors import Code, Compacted, Deleted, TooLarge
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, together
 from quorate.primitives.items import Turns
 from quorate.primitives.limits import PAGE_ROWS_MAX
@@ -103,6 +103,16 @@ def _encoded_prefix(prefix: str | bytes) -> bytes:
     return encode_key(prefix)
 
 
+def refuse_revision_of_missing(ref: Reference, revision: int | None) -> None:
+    """Raises Compacted for a revision above 0 of a key space that does not exist. An empty result would
+    claim that it had no entries then."""
+    if revision:
+        raise Compacted(
+            f"revision {revision} of {ref.name!r} is gone: the key space does not exist, since it was deleted"
+            " or is newer than the backup that was restored; read everything anew"
+        )
+
+
 class Ranges(Generic[T]):
     """Iterates over the pages of a range, and merges those of all partitions. ``made`` turns a row into an
     item.
@@ -156,6 +166,7 @@ class Ranges(Generic[T]):
             raise StopAsyncIteration
         partitions = await self._port.partitions(self._ref)
         if partitions is None and self._position is None:
+            refuse_revision_of_missing(self._ref, self._revision)
             raise StopAsyncIteration
         count = max(1, partitions or 0)
         wanted = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)

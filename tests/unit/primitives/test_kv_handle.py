@@ -261,6 +261,23 @@ async def test_revisions_from_before_a_key_space_was_created_cannot_be_read(kv: 
     assert await everything(again, created) == {"b": 2}
 
 
+async def test_revisions_of_a_key_space_that_is_gone_cannot_be_read(kv: Kv, port: LocalPort) -> None:
+    seen = await kv.put("a", 1)
+    assert await kv.delete()
+    gone = Kv(port, "", "k")
+    text = f"revision {seen} of 'k' is gone"
+    with pytest.raises(Compacted, match=text):
+        await gone.get("a", revision=seen)
+    with pytest.raises(Compacted, match=text):
+        await everything(gone, seen)
+    with pytest.raises(Compacted, match=text):
+        await gone.size(revision=seen)
+    with pytest.raises(Compacted, match=text):
+        async with gone.watch(revision=seen):
+            pass
+    assert (await gone.get("a"), await everything(gone, 0), await gone.size()) == (None, {}, 0)
+
+
 async def test_entries_of_a_lease_end_with_its_block(kv: Kv, port: LocalPort) -> None:
     async with await kv.grant() as lease:
         await kv.transact([], [Put(f"{number}", 0, lease) for number in range(12)])
