@@ -109,10 +109,13 @@ class PlainHttp:
         self.is_open = self.is_open and self._http.our_state is h11.DONE
         if self.is_open:
             self._http.start_next_cycle()
+            self._request = None
 
     def _answer(self, sent: list[bytes], status: int, body: bytes) -> None:
         headers = [("content-type", TYPE), ("content-length", str(len(body)))]
         response = h11.Response(status_code=status, headers=headers)
+        if self._request is not None and self._request.method == b"HEAD":
+            body = b""  # The answer to HEAD has only headers.
         self._send(sent, response, h11.Data(body), h11.EndOfMessage())
 
     def _send(self, sent: list[bytes], *events: h11.Event) -> None:
