@@ -108,11 +108,14 @@ class Awaited(Follower):
         self._end: Final = end or start + b"\x00"
         self._removal: Final = removal
         self.has_come: Final = trio.Event()
+        self.revision = 0
+        """The revision of the change; 0 while that is not known."""
 
     def take(self, revision: Revision) -> bool:
         self.following = revision.number + 1
         for entry, is_removed, _ in revision.changes:
             if self._start <= entry.key < self._end and (is_removed or not self._removal):
+                self.revision = revision.number
                 self.has_come.set()
                 return False
         return True

@@ -20,6 +20,7 @@ from quorate.primitives.etcd_steps import (
     EtcdRelation,
     EtcdTarget,
     EtcdTransaction,
+    Refusal,
 )
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd import leases
@@ -141,9 +142,15 @@ class Queues:
         leader = _leader_key(request)
         return {"header": self._space.header(await self._leave(leader["key"], leader["rev"]))}
 
-    async def _leader(self, name: bytes) -> tuple[int, EtcdEntry | None]:
-        found = await self._space.range(EtcdRange(*_below(name)))
-        return found.revision, min(found.page.entries, key=_created, default=None)
+    async def _leader(self, name: bytes, revision: int = 0) -> tuple[int, EtcdEntry | None]:
+        """Reads the leader at a revision, or now if that is 0 or compacted. Returns the revision, too."""
+        try:
+            found = await self._space.range(EtcdRange(*_below(name), revision))
+        except Failure as failure:
+            if not revision or failure.text != Refusal.COMPACTED:
+                raise
+            return await self._leader(name)
+        return revision or found.revision, min(found.page.entries, key=_created, default=None)
 
     async def leader(self, request: Message) -> Message:
         """``Leader``"""
@@ -156,14 +163,16 @@ class Queues:
         """``Observe``: sends the leader, and each later one, or what it proclaims."""
         data = await exchange.receive()
         name: bytes = decode(SCHEMAS["LeaderRequest"], data or b"")["name"]
-        last = 0
+        last = revision = 0
         while True:
-            revision, entry = await self._leader(name)
+            revision, entry = await self._leader(name, revision)
             if entry is not None and entry.mod_revision != last:
                 last = entry.mod_revision
                 answer = {"header": self._space.header(revision), "kv": encode_entry(entry)}
                 exchange.send(encode(SCHEMAS["LeaderResponse"], answer))
-            await self._feed.wait_for(Awaited(*_below(name), revision))
+            change = Awaited(*_below(name), revision)
+            await self._feed.wait_for(change)
+            revision = change.revision  # A read of the present would skip values.
 
 
 def _created(entry: EtcdEntry) -> int:

@@ -18,7 +18,7 @@ from quorate.bench.nodes.cluster import NAMES, PEER_PORTS, Cluster
 from quorate.bench.runs.scratch import free_port
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd.messages import SCHEMAS
-from quorate.shards.etcd.protobuf import encode
+from quorate.shards.etcd.protobuf import decode, encode
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import wait_until
 
@@ -182,6 +182,24 @@ def test_locks_pass_on_when_they_are_released_and_when_their_lease_ends(nodes: N
             held = waiting.result(PATIENCE_S)["key"]
             assert held != key
             two.ask("Unlock", key=held)
+
+
+def test_an_observer_gets_each_value_that_the_leader_proclaims(nodes: Nodes) -> None:
+    values = [b"%d" % number for number in range(50)]
+    with nodes.client("n1") as client, nodes.client("n2") as observer:
+        lease = client.ask("LeaseGrant", TTL=600)["ID"]
+        leader = client.ask("Campaign", name=b"e", lease=lease, value=b"first")["leader"]
+        stream = observer.begin("/v3electionpb.Election/Observe")
+        stream.send(encode(SCHEMAS["LeaderRequest"], {"name": b"e"}))
+        seen = (decode(SCHEMAS["LeaderResponse"], one)["kv"]["value"] for one in stream.messages())
+        assert next(seen) == b"first"
+        for value in values:
+            client.ask("Proclaim", leader=leader, value=value)
+        for value in values:
+            assert next(seen) == value
+        client.ask("LeaseRevoke", ID=lease)
+        client.ask("Campaign", name=b"e", value=b"second")
+        assert next(seen) == b"second"
 
 
 def test_a_node_that_stops_sends_its_clients_elsewhere(nodes: Nodes) -> None:

@@ -14,6 +14,7 @@ PATHS = {
     "Txn": "etcdserverpb.KV", "LeaseGrant": "etcdserverpb.Lease", "LeaseRevoke": "etcdserverpb.Lease",
     "Status": "etcdserverpb.Maintenance", "MemberList": "etcdserverpb.Cluster",
     "Authenticate": "etcdserverpb.Auth", "Lock": "v3lockpb.Lock", "Unlock": "v3lockpb.Lock",
+    "Campaign": "v3electionpb.Election", "Proclaim": "v3electionpb.Election",
 }  # fmt: skip
 """The services of the methods."""
 
