@@ -128,7 +128,7 @@ class JsonCalls:
 
     async def serve(self, link: Link, plain: PlainHttp, call: PlainCall) -> None:
         """Answers a request. An error ends only this call."""
-        method = _METHODS.get(call.path)
+        method = _METHODS.get(_usual(call.path))
         if method is None:
             link.send_plain(plain.answer(*_error(Failure(Status.NOT_FOUND, "Not Found"), 404)))
             return
@@ -172,6 +172,11 @@ class JsonCalls:
                 if failure is None:
                     raise
                 _fail(exchange, failure)
+
+
+def _usual(path: str) -> str:
+    """The path without a query, and with ``/v3`` for ``/v3beta``, which older clients use."""
+    return path.partition("?")[0].replace("/v3beta/", "/v3/", 1)
 
 
 def _name(call: PlainCall) -> str:

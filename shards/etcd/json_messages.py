@@ -103,7 +103,8 @@ def _read(schema: Schema, field: Field, value: Any, depth: int) -> Any:
     elif field.is_bytes:
         if isinstance(value, str):
             try:
-                return b64decode(value, validate=True)
+                # Many encoders break lines, and etcd skips these breaks.
+                return b64decode(value.replace("\n", "").replace("\r", ""), validate=True)
             except ValueError:
                 raise Malformed(f"{field.name} is no base64") from None
     elif field.is_bool:

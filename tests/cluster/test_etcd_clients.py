@@ -202,6 +202,13 @@ def test_an_observer_gets_each_value_that_the_leader_proclaims(nodes: Nodes) -> 
         assert next(seen) == b"second"
 
 
+@pytest.mark.parametrize("path", ["/v3/kv/range", "/v3beta/kv/range", "/v3/kv/range?from=test"])
+def test_json_is_served_at_the_paths_that_etcd_takes(nodes: Nodes, path: str) -> None:
+    url = f"http://{nodes.address('n1')}{path}"
+    with urllib.request.urlopen(url, b'{"key":"YQ=="}', PATIENCE_S) as answer:
+        assert "header" in json.load(answer)
+
+
 def test_a_node_that_stops_sends_its_clients_elsewhere(nodes: Nodes) -> None:
     request = urllib.request.Request(
         f"http://{nodes.address('n3')}/v3/watch", json.dumps({"create_request": {"key": "YQ=="}}).encode()

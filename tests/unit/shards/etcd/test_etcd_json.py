@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import encodebytes
 
 import h11
 import pytest
@@ -40,6 +41,12 @@ def test_answers_leave_out_what_has_no_value_and_tell_large_numbers_as_texts() -
     }  # fmt: skip
 
 
+def test_base64_may_have_several_lines() -> None:
+    schema = SCHEMAS["PutRequest"]
+    body = json.dumps({"key": "YQ==\r\n", "value": encodebytes(bytes(100)).decode()}).encode()
+    assert read_messages(schema, body) == [encode(schema, {"key": b"a", "value": bytes(100)})]
+
+
 def test_a_stream_may_have_several_requests() -> None:
     schema = SCHEMAS["LeaseKeepAliveRequest"]
     found = read_messages(schema, b' {"ID":"7"}\n{"ID":-8} ')
@@ -65,6 +72,15 @@ def test_later_requests_wait_for_the_answer_to_the_first() -> None:
     sent = http.answer(200, b"first")
     assert http.call is None and http.is_open
     assert sent.index(b"first") < sent.index(b"/health")
+
+
+def test_the_answer_to_head_has_no_body() -> None:
+    http = PlainHttp(lambda path: (200, b"well"))
+    sent = http.receive(GET.replace(b"GET", b"HEAD"))
+    assert sent.startswith(b"HTTP/1.1 405 ") and sent.endswith(b"\r\n\r\n")
+    assert http.receive(GET).endswith(b"well")
+    sent = http.receive(b"HEAD / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\nno size\r\n")
+    assert sent.startswith(b"HTTP/1.1 400 ") and sent.endswith(b"\r\n\r\n")
 
 
 def test_an_answer_in_parts_can_be_read_as_it_comes() -> None:
