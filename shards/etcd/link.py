@@ -150,7 +150,7 @@ class Link:
         else:
             method, path = call.request.method.decode("latin-1"), call.path.decode("latin-1")
             status, body = answer_plain(self._http, method, path)
-            self.connection.reply(call, status, TYPE.encode(), body)
+            self.connection.reply(call, status, TYPE.encode(), b"" if method == "HEAD" else body)
 
     def _take_plain(self, plain: PlainHttp, data: bytes) -> bool:
         former = plain.call

@@ -376,6 +376,16 @@ async def test_pages_are_served_by_plain_http(polled: bool) -> None:
         assert (reply.headers[b":status"], bytes(reply.body)) == (b"200", b'{"etcdserver":"3"}')
 
 
+async def test_the_answer_to_head_has_no_body_in_http_2() -> None:
+    async with serving() as stage:
+        dialed = await stage.dial()
+        headers = [(":method", "HEAD"), (":scheme", "http"), (":path", "/version"), (":authority", "x")]
+        dialed.client.http.send_headers(1, headers, end_stream=True)
+        reply = dialed.client.replies[1] = Reply()
+        await dialed.until(lambda: reply.has_ended)
+        assert (reply.headers[b":status"], bytes(reply.body)) == (b"405", b"")
+
+
 async def test_a_connection_of_plain_http_can_be_used_again() -> None:
     async with serving() as stage:
         stream = await stage.connect()
