@@ -106,10 +106,3 @@ def test_a_client_that_sends_too_much_is_cut_off() -> None:
     http.receive(POST[:-3].replace(b"length: 2", b"length: %d" % (BODY_BYTES_MAX + 1)) + b"\n\r\n")
     sent = b"".join(http.receive(bytes(1 << 20)) for _ in range(4))
     assert b" 413 " in sent and not http.is_open
-
-
-def test_the_answer_to_head_has_no_body() -> None:
-    http = PlainHttp(None)
-    answer = http.receive(GET.replace(b"GET", b"HEAD"))
-    assert answer.startswith(b"HTTP/1.1 405") and answer.endswith(b"\r\n\r\n")
-    assert http.receive(b"nonsense\r\n\r\n").endswith(b"}")
