@@ -372,3 +372,15 @@ def test_a_chord_that_cannot_end_fails_its_body(app: Celery, entries: Map, fault
     with pytest.raises(ChordError, match=message):
         app.AsyncResult(result.id).get(LONG)
     assert not sent(app)
+
+
+def test_a_wait_for_a_body_raises_the_error_of_the_header(app: Celery) -> None:
+    result, (only,) = start_chord(app, 1)
+
+    def on_message(meta: dict[str, Any]) -> None:
+        if meta["status"] == states.STARTED:
+            app.backend.mark_as_failure(only.id, KeyError(), request=only)
+
+    app.backend.mark_as_started(result.id)
+    with pytest.raises(KeyError):
+        result.get(LONG, interval=LONG, on_message=on_message)

@@ -192,7 +192,10 @@ class Backend(BaseKeyValueStoreBackend):
         **options: Any,
     ) -> Any:  # fmt: skip
         """Implements ``AsyncResult.get``."""
-        result._maybe_set_cache(self.wait_for(result.id, **options))
+        meta = self.wait_for(result.id, **options)
+        result._maybe_set_cache(meta)
+        if meta["status"] in states.PROPAGATE_STATES and options.get("on_interval") is not None:
+            options["on_interval"]()  # Raises the error of a parent, which is the cause of a ChordError.
         return result.maybe_throw(callback=callback, propagate=propagate)
 
     def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
