@@ -530,7 +530,7 @@ class WorkQueue(WatchedHandle):
         while True:
             answer = await self._port.command(self._ref, Op.CLEAR_WAITING, [after, last])
             removed, after, last = CLEARING.unpack(answer.result)
-            total += removed
+            total += int(removed)
             if after == last:
                 return total
 

@@ -22,9 +22,16 @@ with _needs("celery", "kombu"):
 if TYPE_CHECKING:
     from quorate.ops.integrations.celery.backend import Backend as Backend
     from quorate.ops.integrations.celery.beat import Scheduler as Scheduler
+    from quorate.ops.integrations.celery.timetable import LastRun as LastRun
+    from quorate.ops.integrations.celery.timetable import MissedRun as MissedRun
+    from quorate.ops.integrations.celery.timetable import Periodic as Periodic
+    from quorate.ops.integrations.celery.timetable import Timetable as Timetable
     from quorate.ops.integrations.celery.transport import Transport as Transport
 
-_MODULES: Final = {"Backend": "backend", "Scheduler": "beat", "Transport": "transport"}
+_MODULES: Final = {
+    "Backend": "backend", "Scheduler": "beat", "Transport": "transport",
+    **dict.fromkeys(("LastRun", "MissedRun", "Periodic", "Timetable"), "timetable"),
+}  # fmt: skip
 """Names that are imported when they are first used, so that a program loads only the parts that it runs."""
 
 _TRANSPORTS.update(dict.fromkeys(_SCHEMES, f"{__name__}:Transport"))

@@ -28,10 +28,12 @@ from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
 from apscheduler.schedulers.base import STATE_STOPPED
 
-from quorate import Entry, Event, QuorateError
 from quorate.ops.integrations.clients import shared_client
 from quorate.ops.integrations.mirror import Mirror
 from quorate.ops.integrations.settings import check_options, check_seconds
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.map import Entry
+from quorate.primitives.watch import Event
 
 FINISHED_S: Final = 3600.0
 """For how long the map remembers the last run of a job that has finished."""

@@ -12,9 +12,9 @@ from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.management.base import BaseCommand, CommandError
 
-from quorate import SessionLost
 from quorate.ops.integrations.clients import shared_client
 from quorate.ops.integrations.settings import check_options, check_seconds
+from quorate.primitives.errors import SessionLost
 from quorate.router.blocking.handles import Grant
 
 BUSY: Final = 75

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Final
 
-from quorate import Compacted, Deleted, Event, WatchOverflow
+from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
+from quorate.primitives.watch import Event
 from quorate.router.blocking.handles import Client, Map
 from quorate.router.blocking.remote import Watch
 

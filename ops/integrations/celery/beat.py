@@ -20,7 +20,6 @@ from celery import beat, schedules
 from celery.utils.log import get_logger
 from kombu.common import ignore_errors
 
-from quorate import Check, Compacted, Deleted, Put, QuorateError, Remove, Retry
 from quorate.ops.integrations.celery.timetable import (
     LAST,
     MISSED,
@@ -33,6 +32,8 @@ from quorate.ops.integrations.celery.timetable import (
     periodic,
 )
 from quorate.ops.integrations.mirror import Mirror
+from quorate.primitives.errors import Compacted, Deleted, QuorateError, Retry
+from quorate.primitives.kv_steps import Check, Put, Remove
 from quorate.router.blocking.handles import Grant
 
 logger: Final = get_logger("celery.beat.quorate")
