@@ -63,7 +63,7 @@ For threads, leave out `async` and `await`. Each call that waits for the cluster
 """  # noqa: E501
 BLOCKING: Final = """\
 The classes have the names and methods of those above. Only what they have besides is listed here. The guide to it is
-[Threads, Django, Flask and Celery](blocking.md)."""  # noqa: E501
+[Threads](blocking.md)."""
 TESTING: Final = """\
 A real cluster for tests. [Test your program](testing-your-program.md) is the guide to it, and describes the fixtures for
 pytest."""  # noqa: E501
