@@ -62,8 +62,8 @@ For threads, leave out `async` and `await`. Each call that waits for the cluster
 | the process is forked | the child calls `quorate.connect` itself | the child uses `quorate.blocking`: a process that was forked inside `trio.run` cannot run an event loop | the child gets a session of its own with its first call |
 """  # noqa: E501
 BLOCKING: Final = """\
-The classes have the names and methods of those above. Only what they have besides is listed here. The guide to it is
-[Threads](blocking.md)."""
+The classes have the names and methods of those above. Only what they have besides is listed here.
+[Threads](blocking.md) is the guide to it."""
 TESTING: Final = """\
 A real cluster for tests. [Test your program](testing-your-program.md) is the guide to it, and describes the fixtures for
 pytest."""  # noqa: E501
