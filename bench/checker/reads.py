@@ -36,7 +36,7 @@ class Finding(NamedTuple):
     window: list[Call]
 
 
-_UNJUDGED: Final = ("queue", "list", "semaphore", "read_write_lock")
+_UNJUDGED: Final = ("queue", "list", "semaphore", "read_write_lock", "together")
 """Kinds whose reads show more than one value."""
 
 

@@ -9,6 +9,7 @@ from typing import Any, Final, cast
 
 from quorate.bench.checker.kinds import BY_TYPE, OPERATIONS
 from quorate.bench.checker.models.kv import spelled
+from quorate.bench.checker.models.together import Outcome, revisions
 from quorate.bench.checker.record import Recorder
 from quorate.bench.checker.watches import WATCHED
 from quorate.primitives.errors import QuorateError, Retry
@@ -17,6 +18,7 @@ from quorate.primitives.holding import Held
 from quorate.primitives.kv import TransactionResult
 from quorate.primitives.read_write_lock import WriteGrant
 from quorate.primitives.records import Read
+from quorate.primitives.together import SEPARATOR
 from quorate.primitives.watching import Watch
 from quorate.primitives.work_queue import Task
 from quorate.router.client.openers import Openers
@@ -82,8 +84,8 @@ class RecordingClient(Openers):
 
     def recorded(self, handle: Handle, permits: int | None = None) -> Handle:
         """The handle, or one in its place that records its calls. ``permits``: those that a semaphore is
-        created with."""
-        if handle.name.partition("/")[0] not in self._names:
+        created with. Primitives that lie together are one object, whose workload calls :meth:`record`."""
+        if handle.name.partition("/")[0] not in self._names or SEPARATOR in handle.name:
             return handle
         return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
 
@@ -120,6 +122,9 @@ class RecordingClient(Openers):
             return _RecordedGrant(self, result, kind, name)
         if isinstance(result, TransactionResult):
             self._recorder.ok(process, result, position=result.revision)
+            return result
+        if isinstance(result, Outcome):
+            self._recorder.ok(process, result, position=min(revisions(args[0], result.results), default=None))
             return result
         is_counted = op in ("add", "remove") and kind in ("set", "sorted_set")
         self._recorder.ok(process, bool(result) if is_counted else result)
