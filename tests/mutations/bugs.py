@@ -16,13 +16,14 @@ from tests.mutations import (
     sessions_and_leases,
     slot_moves,
     storing,
+    transactions,
 )
 from tests.mutations.registry import MUTATIONS, Mutation, Patch, planted
 
 __all__ = ["MUTATIONS", "PARTS", "Mutation", "Patch", "plant", "planted"]
 
 PARTS = (elections, replication, storing, sessions_and_leases, machines, freshness, levels, batches,
-         membership, slot_moves, permits, parties, key_spaces)  # fmt: skip
+         membership, slot_moves, permits, parties, key_spaces, transactions)  # fmt: skip
 """The modules that define the bugs."""
 
 

@@ -158,6 +158,10 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "appended": _world(_of("appended")),
     "conditions": _judged(_of("conditions")),
     "bounded": _judged(_of("bounded")),
+    "transactions": _judged(Setting(
+        workloads=("transactions",), callers=3, fault_ms=3000,
+        faults=("move", "crash", "transfer_storm", "weather", "client"),
+    )),
     "names": _world(Setting(workloads=("names",), callers=3, groups=3)),
     "tokens": _world(Setting(workloads=("tokens",), callers=3, groups=3)),
     # Reads and watches.

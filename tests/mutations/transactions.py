@@ -1,0 +1,163 @@
+"""Planted bugs in transactions over several primitives."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.commands import Commands
+from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.execution import Execution
+from quorate.primitives.host.instances import Instance
+from quorate.primitives.host.transactions import Transactions
+from quorate.primitives.ids import Revision, SlotId
+from quorate.primitives.machine import Result
+from quorate.primitives.map_machine import MapMachine
+from quorate.primitives.records import Command, Type
+from quorate.primitives.together import SEPARATOR
+from quorate.primitives.transaction_records import Part, PartKind, decode_parts
+from quorate.router import slots
+from tests.mutations.registry import Patch, mutation, swap
+
+SUITES = ("transactions",)
+ALL_OR_NONE = "all steps take effect, or none"
+
+
+def _keep(patch: Patch, name: str) -> None:
+    """Lets a list of the context outlive a failed transaction."""
+    run, call = Transactions._run, Transactions._call
+    kept: list[Any] = []
+
+    def noting(self: Transactions, context: HostContext, *rest: Any) -> Result:
+        result = call(self, context, *rest)
+        kept[:] = getattr(context, name)
+        return result
+
+    def leaking(self: Transactions, context: HostContext, catalog: Instance, body: bytes) -> Result:
+        kept.clear()
+        code, result = run(self, context, catalog, body)
+        if code == Code.CONDITION:
+            getattr(context, name).extend(kept)
+        return code, result
+
+    patch.setattr(Transactions, "_call", noting)
+    patch.setattr(Transactions, "_run", leaking)
+
+
+@mutation(
+    "failed-transaction-not-undone", "A step that fails leaves the steps before it applied.",
+    rule=ALL_OR_NONE, suites=SUITES,
+)  # fmt: skip
+def _not_undone(patch: Patch) -> None:
+    run = Transactions._run
+
+    def partly(self: Transactions, context: HostContext, catalog: Instance, body: bytes) -> Result:
+        undo = Execution.undo
+        Execution.undo = lambda self: None  # type: ignore[method-assign]  # only inside a transaction
+        try:
+            return run(self, context, catalog, body)
+        finally:
+            Execution.undo = undo  # type: ignore[method-assign]
+
+    patch.setattr(Transactions, "_run", partly)
+
+
+@mutation(
+    "transaction-takes-effect-again", "A transaction that comes again takes effect again.",
+    rule="pitfall 24", suites=SUITES,
+)  # fmt: skip
+def _takes_effect_again(patch: Patch) -> None:
+    apply = Commands.apply
+
+    def again(self: Commands, command: Command) -> bytes | None:
+        session = self._sessions.of_client(command.slot, command.session_id, command.number)
+        dedup = None if session is None else session.dedups.get(command.slot)
+        is_repeated = dedup is not None and command.sequence <= dedup.last
+        if is_repeated and command.type == Type.CATALOG and command.op == CatalogOp.TRANSACT:
+            catalog = self._instances.find((command.slot, command.primitive, command.partition))
+            if dedup is not None and catalog is not None and self._epochs.get(command.slot) == command.epoch:
+                self._transactions.apply(catalog, dedup.session, command.sequence, command.body)
+        return apply(self, command)
+
+    patch.setattr(Commands, "apply", again)
+
+
+@mutation(
+    "failed-transaction-wakes-waiters", "A waiting client gets an element that a failed transaction offered.",
+    rule=ALL_OR_NONE, suites=SUITES,
+)  # fmt: skip
+def _wakes_waiters(patch: Patch) -> None:
+    _keep(patch, "resolved")
+
+
+@mutation(
+    "failed-transaction-sends-events", "Watches get the events of a transaction that has failed.",
+    rule=ALL_OR_NONE, suites=SUITES,
+)  # fmt: skip
+def _sends_events(patch: Patch) -> None:
+    _keep(patch, "emitted")
+
+
+@mutation(
+    "unmet-condition-goes-on", "A transaction goes on after a step of a map whose condition does not hold.",
+    rule="a step that fails stops the transaction", suites=SUITES,
+)  # fmt: skip
+def _unmet_condition(patch: Patch) -> None:
+    call = Transactions._call
+
+    def blind(self: Transactions, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
+        code, result = call(self, context, slot, part, earlier)
+        is_missed = code == Code.CONDITION and part.type == MapMachine.TYPE and part.kind != PartKind.QUERY
+        return Code.OK if is_missed else code, result
+
+    patch.setattr(Transactions, "_call", blind)
+
+
+@mutation(
+    "step-reads-the-former-state", "A read in a transaction does not see the steps before it.",
+    rule="a step sees what those before it changed", suites=SUITES,
+)  # fmt: skip
+def _reads_the_former_state(patch: Patch) -> None:
+    run, call = Transactions._run, Transactions._call
+    former: dict[int, Result] = {}
+
+    def reading_first(self: Transactions, context: HostContext, catalog: Instance, body: bytes) -> Result:
+        former.clear()
+        for at, part in enumerate(decode_parts(body)):
+            if part.kind == PartKind.QUERY:
+                former[at] = call(self, context, catalog.key[0], part, [])
+        return run(self, context, catalog, body)
+
+    def stale(self: Transactions, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
+        return former.get(len(earlier)) or call(self, context, slot, part, earlier)
+
+    patch.setattr(Transactions, "_run", reading_first)
+    patch.setattr(Transactions, "_call", stale)
+
+
+@mutation(
+    "steps-have-revisions-of-their-own", "Each step of a transaction has a revision of its own.",
+    rule="all changes of a transaction have one revision", suites=SUITES,
+)  # fmt: skip
+def _revisions_of_their_own(patch: Patch) -> None:
+    call = Transactions._call
+
+    def later(self: Transactions, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
+        context.revision = Revision(context.revision + bool(earlier))
+        return call(self, context, slot, part, earlier)
+
+    patch.setattr(Transactions, "_call", later)
+
+
+@mutation(
+    "names-of-a-key-lie-apart", "The names of one key get different slots.",
+    rule="all primitives of one key are in one slot", suites=SUITES,
+)  # fmt: skip
+def _names_lie_apart(patch: Patch) -> None:
+    slot_of_name = slots.slot_of_name
+
+    def apart(salt: bytes, namespace: str, name: str) -> SlotId:
+        return slot_of_name(salt, namespace, name.replace(SEPARATOR, "/"))
+
+    swap(patch, slots, "slot_of_name", apart)

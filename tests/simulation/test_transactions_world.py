@@ -1,0 +1,82 @@
+"""Transactions over several types under faults, judged by the checker; and planted bugs."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+import pytest
+
+from quorate.bench.workloads.transactions import TransactionWorkload
+from quorate.bench.world.outcomes import judge, search
+from quorate.bench.world.run import World
+from quorate.bench.world.setting import Setting
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.commands import Commands
+from quorate.primitives.records import Command, Type
+from tests.helpers.chance import TIMES
+from tests.mutations.bugs import plant
+from tests.simulation.noticing import first_violation
+
+ROUGH = Setting(
+    workloads=("transactions",), callers=3, fault_ms=4000,
+    faults=("move", "crash", "isolate", "transfer_storm", "weather", "client"),
+)  # fmt: skip
+CALM = Setting(workloads=("transactions",), groups=1, callers=3, fault_ms=2000, faults=())
+WANTED = (
+    "leader changes", "snapshots", "applied after a move", "repeated", "transact", "read", "single",
+    "failed after a change", "taken", "events",
+)  # fmt: skip
+
+
+def counted(seed: int, setting: Setting) -> Counter[str]:
+    """Runs a seed, which must be valid, and counts what happened to its transactions."""
+    apply = Commands.apply
+    moved, repeated = set(), set()
+
+    def counting(self: Commands, command: Command) -> bytes | None:
+        if command.type == Type.CATALOG and command.op == CatalogOp.TRANSACT:
+            session = self._sessions.of_client(command.slot, command.session_id, command.number)
+            dedup = None if session is None else session.dedups.get(command.slot)
+            if dedup is not None and self._epochs.get(command.slot) == command.epoch:
+                if command.sequence <= dedup.last:
+                    repeated.add(command.body)
+                elif command.slot not in self._original:
+                    moved.add(command.body)
+        return apply(self, command)
+
+    lines: list[str] = []
+    world = World(seed, setting, history=lines.append)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Commands, "apply", counting)
+        world.run()
+    verdicts, violation = search(lines)
+    assert violation is None
+    (workload,) = world.workloads
+    assert isinstance(workload, TransactionWorkload)
+    ledgers = [ledger for group, ledger in world.cluster.ledgers.groups.items() if group]
+    return workload.counts + verdicts + Counter({
+        "leader changes": sum(max(0, len(ledger.leaders) - 1) for ledger in ledgers),
+        "snapshots": world.cluster.installed, "applied after a move": len(moved), "repeated": len(repeated),
+    })  # fmt: skip
+
+
+@pytest.mark.interpreted
+def test_transactions_are_linearizable_across_leaders_moves_snapshots_and_repetitions() -> None:
+    counts: Counter[str] = Counter()
+    for seed in range(2, 22):
+        counts += counted(seed, ROUGH)
+        if seed > TIMES and all(counts[what] for what in (*WANTED, "valid")):
+            return
+    pytest.fail(f"the runs lack one of {WANTED}: {counts}")
+
+
+@pytest.mark.interpreted
+@pytest.mark.parametrize(("bug", "said"), [
+    ("failed-transaction-not-undone", "fits nowhere"), ("failed-transaction-sends-events", "a watch got"),
+    ("step-reads-the-former-state", "fits nowhere"),
+])  # fmt: skip
+def test_planted_bugs_in_transactions_are_noticed(
+    bug: str, said: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plant(monkeypatch, bug)
+    assert said in first_violation(lambda seed: judge(seed, CALM), range(10))
