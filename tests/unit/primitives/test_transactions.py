@@ -52,6 +52,16 @@ async def test_all_steps_take_effect_in_order_with_one_revision(shop: Shop) -> N
     assert await shop.transact() == ()
 
 
+async def test_a_step_serves_a_waiting_client_before_the_next_step_runs(shop: Shop) -> None:
+    jobs = shop.queue("jobs")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(shop.other().queue("jobs").take)
+        await wait_all_tasks_blocked()
+        with pytest.raises(NotApplied, match="step 2"):
+            await shop.transact((jobs.offer, "x"), (jobs.poll,))
+        assert (await shop.transact((jobs.offer, "x"), (jobs.size,)))[1] == 0
+
+
 async def test_a_condition_that_is_not_met_undoes_the_steps_before_it(shop: Shop) -> None:
     stock, shipping, prices = shop.counter("stock"), shop.work_queue("shipping"), shop.map("prices")
     taken = []
