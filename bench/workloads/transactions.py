@@ -88,6 +88,7 @@ class TransactionWorkload(Workload):
         for queue in (JOBS, MAIL):
             while (await self._make(client, "call", [[*queue, "poll"]])).results[0] is not None:
                 pass
+        await self._make(client, "read", [[*AUDIT, "size"]])  # Tells the checker that no more took effect.
         for events in self._watched:
             self._judge(events)
 

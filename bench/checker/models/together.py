@@ -7,7 +7,7 @@ is a primitive, or one key of a map or set, with its state.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from quorate.bench.checker.calls import Call
@@ -55,6 +55,8 @@ class _LogModel(Model):
         self.read: Final[dict[int, str]] = {}
         """By index, the values that calls have read. An unknown append of another value cannot be there. This
         spares the search most orders."""
+        self.final_size: int | None = None
+        """The size after all known calls, if it is known. No later append matters."""
 
     def effect(self, call: Call) -> Effect:
         if call.op == "size":
@@ -70,9 +72,12 @@ class _LogModel(Model):
             return looks(lambda state: 0 <= at < len(state) and state[at] == returned)
         new = freeze(call.args[0])
         if call.is_unknown:
-            return Effect(lambda state: ((*state, new),) if self.read.get(len(state), new) == new else ())
+            return Effect(lambda state: ((*state, new),) if self._may_be_at(len(state), new) else ())
         at = number(call, call.result)
         return Effect(lambda state: ((*state, new),) if len(state) == at else ())
+
+    def _may_be_at(self, index: int, new: str) -> bool:
+        return index != self.final_size and self.read.get(index, new) == new
 
     def show(self, state: State) -> str:
         return f"{len(state)} entries" + (f", the last is {state[-1]}" if state else "")
@@ -89,11 +94,23 @@ class _Placed(NamedTuple):
 class TogetherModel(Model):
     """All primitives of one key."""
 
-    def __init__(self, calls: Iterable[Call]) -> None:
+    def __init__(self, calls: Sequence[Call]) -> None:
         self._parts: Final[dict[str, tuple[int, Model]]] = {}
         """By title: the place in the state, and the model."""
         self._steps: Final = {call.line: [self._place(one) for one in _steps(call)] for call in calls}
         self.initial = (tuple(model.initial for _, model in self._parts.values()), 0)
+        self._note_final_sizes([call for call in calls if call.outcome == "ok"])
+
+    def _note_final_sizes(self, known: Sequence[Call]) -> None:
+        """Notes the sizes of logs that a read has returned which began after all other calls had ended."""
+        if not known or known[-1].op != "read" or known[-1].read != "linearizable":
+            return
+        last = known[-1]
+        if all((call.end_line or 0) < last.line for call in known[:-1]):
+            steps = self._steps[last.line]
+            for one, result in zip(steps, _outcome(last, len(steps)).results, strict=False):
+                if isinstance(one.model, _LogModel) and one.step[2] == "size":
+                    one.model.final_size = number(last, result)
 
     def _place(self, step: list[Any]) -> _Placed:
         kind = _KINDS.get(step[0])
