@@ -36,6 +36,7 @@ LEFT_OUT = {
 FAILING = {
     "test_chord.test_chord_on_error": "at its end it reads the keys of Redis' backend from Redis",
     "test_chord.test_generator": "a header that is a generator runs to its end before its first task is sent",
+    "test_concurrency_auto_sizes_prefork_pool": "its worker has no app that imports quorate.celery",
 }
 
 CONFTEST = '''
