@@ -35,6 +35,7 @@ LEFT_OUT = {
 
 FAILING = {
     "test_chord.test_chord_on_error": "at its end it reads the keys of Redis' backend from Redis",
+    "test_chord.test_error_propagates_from_chord": "Celery's issue 6437; it fails with Redis, too",
     "test_chord.test_generator": "a header that is a generator runs to its end before its first task is sent",
     "test_concurrency_auto_sizes_prefork_pool": "its worker has no app that imports quorate.celery",
 }
@@ -114,7 +115,7 @@ def main() -> int:
     with redis_server() as port:
         return SUITE.run(
             lambda cluster: {
-                "TEST_BROKER": cluster.url, "TEST_BACKEND": cluster.url,
+                "TEST_BROKER": cluster.url, "TEST_BACKEND": cluster.url, "WORKER_LOGLEVEL": "INFO",
                 "REDIS_HOST": "127.0.0.1", "REDIS_PORT": str(port),
                 "ALLOWED_ADDRESSES": f"127.0.0.1:{port},{cluster.url.partition('://')[2]}",
             },
