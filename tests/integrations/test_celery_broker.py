@@ -22,6 +22,7 @@ import quorate
 import quorate.blocking
 import quorate.celery
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable
+from quorate.ops.integrations.celery.broker.shared_queues import SharedDelivery
 from quorate.ops.integrations.celery.broker.topology import matches
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.testing import Cluster
@@ -369,6 +370,20 @@ def test_a_lost_session_requeues_messages_and_tells_their_consumer(
     again = Receiver(connection.ensure_connection())
     assert again.until(1) == [1]
     assert again.messages[0].delivery_info["redelivered"]
+
+
+def test_a_consumer_learns_of_lost_messages_if_another_lease_is_lost_first(
+    connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connection = connect()
+    send(connection, "held")
+    Receiver(connection).until(1)
+    connection.connection._on_state("lost")  # The lease with another group; no further state follows.
+    with pytest.raises(TimeoutError):
+        connection.drain_events(timeout=0.1)
+    monkeypatch.setattr(SharedDelivery, "is_lost", True)
+    with pytest.raises(BrokerUnavailable, match="its 1 unacknowledged messages return"):
+        connection.drain_events(timeout=PATIENCE)
 
 
 def test_a_consumer_without_messages_goes_on_after_a_lost_session(

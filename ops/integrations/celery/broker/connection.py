@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import atexit
 import os
+import threading
 import time
 from concurrent.futures import Future
 from typing import Any, Final, Protocol
@@ -18,6 +19,9 @@ from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
 from quorate.ops.integrations.celery.broker.topology import Topology
 from quorate.primitives.handle import LeaseState
 from quorate.router.blocking.handles import Client
+
+CHECK_SECONDS: Final = 0.25
+"""How often a connection looks for lost messages while its session counts as lost."""
 
 _connections: Final[WeakSet[Connection]] = WeakSet()
 
@@ -50,6 +54,7 @@ class Connection:
         self.channels: Final[list[OpenChannel]] = []
         self._process: Final = os.getpid()
         self._session_watch: Future[None] | None = None
+        self._session_state: str = LeaseState.CONNECTED
         self.is_closed = False
         _connections.add(self)
 
@@ -74,13 +79,24 @@ class Connection:
             self._session_watch = self.cluster.submit(self.cluster.session.states().each, self._on_state)
 
     def _on_state(self, state: str) -> None:
-        if state != LeaseState.LOST:
+        self._session_state = state
+        if state == LeaseState.LOST:
+            self.topology.renew_uses()
+        self._check_messages()
+
+    def _check_messages(self) -> None:
+        """Fails the connection if it has lost messages. A session has a lease with each group, and reports
+        only the first one that it loses. So the check repeats for as long as the session counts as lost."""
+        if self._session_watch is not None and self._session_watch.done():
             return
-        self.topology.renew_uses()
         if lost := sum(channel.deliveries.count_lost() for channel in list(self.channels)):
             # Only a connection error makes Celery forget the tasks that it has reserved.
             text = f"the session was lost, and its {lost} unacknowledged messages return to their queues"
             self.inbox.fail(BrokerUnavailable(text))
+        elif self._session_state == LeaseState.LOST:
+            again = threading.Timer(CHECK_SECONDS, self._check_messages)
+            again.daemon = True
+            again.start()
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Delivers at least one message. Raises TimeoutError after ``timeout`` seconds."""
