@@ -365,7 +365,7 @@ def test_a_lost_session_requeues_messages_and_tells_their_consumer(
     send(connection, 1)
     Receiver(connection, prefetch_count=1).until(1)
     quorate_cluster.end_session(connection.connection.cluster)
-    with pytest.raises(BrokerUnavailable, match="its 1 unacknowledged messages return"):
+    with pytest.raises(BrokerUnavailable, match=r"unacknowledged messages \(1\) return"):
         connection.drain_events(timeout=PATIENCE)
     again = Receiver(connection.ensure_connection())
     assert again.until(1) == [1]
@@ -382,7 +382,7 @@ def test_a_consumer_learns_of_lost_messages_if_another_lease_is_lost_first(
     with pytest.raises(TimeoutError):
         connection.drain_events(timeout=0.1)
     monkeypatch.setattr(SharedDelivery, "is_lost", True)
-    with pytest.raises(BrokerUnavailable, match="its 1 unacknowledged messages return"):
+    with pytest.raises(BrokerUnavailable, match=r"unacknowledged messages \(1\) return"):
         connection.drain_events(timeout=PATIENCE)
 
 

@@ -91,7 +91,7 @@ class Connection:
             return
         if lost := sum(channel.deliveries.count_lost() for channel in list(self.channels)):
             # Only a connection error makes Celery forget the tasks that it has reserved.
-            text = f"the session was lost, and its {lost} unacknowledged messages return to their queues"
+            text = f"the session was lost, and its unacknowledged messages ({lost}) return to their queues"
             self.inbox.fail(BrokerUnavailable(text))
         elif self._session_state == LeaseState.LOST:
             again = threading.Timer(CHECK_SECONDS, self._check_messages)

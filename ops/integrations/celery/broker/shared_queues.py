@@ -46,7 +46,7 @@ class Outcomes:
 
     def _batch_sent(self, queue: WorkQueue, count: int, results: list[bool] | None) -> None:
         if late := count - sum(results or ()):
-            logger.warning("%d messages of %r were acknowledged too late and may come again", late, queue)
+            logger.warning("messages of %r were acknowledged too late; %d may come again", queue, late)
         with self._changed:
             if self._completed[queue]:
                 self._send_batch(queue)
@@ -78,7 +78,7 @@ class Outcomes:
         with self._changed:
             if not self._changed.wait_for(lambda: not self._open, timeout):
                 raise BrokerUnavailable(
-                    f"the cluster did not confirm the end of {self._open} messages within {timeout:g} s;"
+                    f"the cluster did not confirm the end of messages ({self._open}) within {timeout:g} s;"
                     " they may be delivered again"
                 )
 

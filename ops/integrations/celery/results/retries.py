@@ -30,7 +30,7 @@ def retrying(seconds: float | None, method: Callable[..., T], /, *arguments: Any
     deadline = None if seconds is None else time.monotonic() + seconds
     pause = FIRST_PAUSE_SECONDS
     while True:
-        left = None if deadline is None else max(0.0, deadline - time.monotonic())
+        left = None if deadline is None else max(0.0, round(deadline - time.monotonic(), 3))
         try:
             return method(*arguments, **options, timeout=left)
         except QuorateError as error:
