@@ -59,6 +59,18 @@ def to_step(given: Step[Any] | tuple[Any, ...]) -> Step[Any]:
     if isinstance(given, Step):
         return given
     if not isinstance(given, tuple) or not given:
-        hint = "write * before a list of steps" if isinstance(given, list) else "do not call the method"
-        raise TypeError(f"a step is quorate.step(stock.add, -1) or (stock.add, -1), not {given!r}: {hint}")
+        raise TypeError(
+            f"a step is quorate.step(stock.add, -1) or (stock.add, -1), not {given!r}: {_remedy(given)}"
+        )
     return step(*given)
+
+
+def _remedy(given: object) -> str:
+    """Says how to correct an argument of ``transact`` that is no step."""
+    if isinstance(given, list):
+        return "write * before a list of steps"
+    if callable(given):
+        return "put the method and its arguments in parentheses"
+    if isinstance(given, Awaitable):
+        return "do not call the method"
+    return "do not call the method; if you did, that call has taken effect by itself"

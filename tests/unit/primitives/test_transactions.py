@@ -52,6 +52,18 @@ async def test_all_steps_take_effect_in_order_with_one_revision(shop: Shop) -> N
     assert await shop.transact() == ()
 
 
+async def test_an_argument_that_is_no_step_gets_the_remedy_for_its_mistake(shop: Shop) -> None:
+    stock = shop.counter("stock")
+    call = stock.add(1)
+    for wrong, remedy in [
+        (stock.add, "in parentheses$"), (call, "do not call the method$"),
+        (await stock.add(1), "has taken effect by itself$"),
+    ]:  # fmt: skip
+        with pytest.raises(TypeError, match=remedy):
+            await shop.transact(wrong)
+    call.close()
+
+
 async def test_a_step_serves_a_waiting_client_before_the_next_step_runs(shop: Shop) -> None:
     jobs = shop.queue("jobs")
     async with trio.open_nursery() as nursery:
