@@ -12,6 +12,7 @@ from quorate.primitives.holding import RELEASED, Held
 from quorate.primitives.line import WAITERS_MAX
 from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import shown_name
 
 
 class BrokenBarrier(QuorateError):
@@ -44,7 +45,9 @@ class Round(Held):
         self._waits = True
         try:
             if not await self.release():
-                raise SessionLost(f"the lease under which {self.WHAT} {self._ref.name!r} was held is lost")
+                raise SessionLost(
+                    f"the lease under which {self.WHAT} {shown_name(self._ref.name)} was held is lost"
+                )
         finally:
             self._waits = False
 

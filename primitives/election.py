@@ -29,6 +29,7 @@ from quorate.primitives.pages import decode_page
 from quorate.primitives.position import Position
 from quorate.primitives.records import Answer
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import shown_name
 from quorate.primitives.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.watching import Watch, WatchedHandle
 
@@ -128,7 +129,8 @@ class Term(Held):
             else:
                 if self._released:
                     return
-                ended.append(Deposed(f"the leadership of {self._ref.name!r} was ended by another client"))
+                text = f"the leadership of {shown_name(self._ref.name)} was ended by another client"
+                ended.append(Deposed(text))
             group.cancel_scope.cancel()
 
         try:

@@ -30,6 +30,7 @@ from quorate.primitives.many import Walk
 from quorate.primitives.position import Position
 from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import shown_name
 from quorate.primitives.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.watching import Watch, WatchedHandle
 
@@ -152,7 +153,9 @@ class Membership(Held):
         if answer.code != Code.OK:
             if self.lost:
                 raise SessionLost(f"the lease under which {self.id!r} was a member is lost; join again")
-            raise MembershipEnded(f"{self.id!r} is no member of {self._ref.name!r} any more; join again")
+            raise MembershipEnded(
+                f"{self.id!r} is no member of {shown_name(self._ref.name)} any more; join again"
+            )
         return answer
 
 

@@ -15,6 +15,7 @@ from quorate.primitives.holding import Held
 from quorate.primitives.kv_machine import Op, QueryOp
 from quorate.primitives.many import Walk
 from quorate.primitives.records import U64, Answer
+from quorate.primitives.together import shown_name
 
 
 class Numbered(Protocol):
@@ -148,4 +149,4 @@ class KvLease(Held):
         )  # fmt: skip
 
     def __repr__(self) -> str:
-        return f"<lease {self.token} of {self._ref.name!r}, {self.state}>"
+        return f"<lease {self.token} of {shown_name(self._ref.name)}, {self.state}>"

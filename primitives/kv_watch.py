@@ -16,6 +16,7 @@ from quorate.primitives.position import Position
 from quorate.primitives.ranges import refuse_revision_of_missing
 from quorate.primitives.records import U64
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import shown_name
 from quorate.primitives.watch import EventShape, StreamEvent, WatchPort
 
 
@@ -90,8 +91,8 @@ class Changes:
             else:
                 if 0 < self._revision < now.primitive.revision:
                     raise BadPosition(
-                        f"{self._ref.name!r} was created after revision {self._revision}: it was deleted"
-                        " meanwhile; start without a revision"
+                        f"{shown_name(self._ref.name)} was created after revision {self._revision}: it was"
+                        " deleted meanwhile; start without a revision"
                     )
                 await self._check_lost(self._revision)
                 after = Position.at(now.cluster, now.primitive, [self._revision])

@@ -20,6 +20,7 @@ from quorate.primitives.pages import decode_page
 from quorate.primitives.position import Position
 from quorate.primitives.records import U64
 from quorate.primitives.reference import Reference
+from quorate.primitives.together import shown_name
 from quorate.primitives.watch import BUFFER_BYTES, EventKind, EventShape, StreamEvent
 from quorate.primitives.watching import Watch, WatchedHandle
 
@@ -138,7 +139,9 @@ class _Pages:
         first = _number(answer.result[: U64.size])
         missed, self.next = first - self.next, max(first, self.next)
         if missed > 0 and not self._may_skip:
-            text = f"{missed} entries of the log {self._ref.name!r} were removed before they were read"
+            text = (
+                f"{missed} entries of the log {shown_name(self._ref.name)} were removed before they were read"
+            )
             raise EntriesMissed(text, missed, first)
         self._may_skip = False
         self._rows.extend(decode_page(answer.result[2 * U64.size :])[0])
@@ -149,8 +152,8 @@ class _Pages:
             if self._cluster and position.cluster != self._cluster:
                 raise _Restored(
                     "the cluster was restored from a backup, or recovered: entries of the log"
-                    f" {self._ref.name!r} that were read may be lost, and new ones have their indexes; read"
-                    " it anew"
+                    f" {shown_name(self._ref.name)} that were read may be lost, and new ones have their"
+                    " indexes; read it anew"
                 )
             self._cluster = position.cluster
 

@@ -25,6 +25,7 @@ from quorate.primitives.position import Position
 from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
 from quorate.primitives.sorted_entries import PREFIX_BYTES_MAX, Op, QueryOp, numbered
+from quorate.primitives.together import shown_name
 
 T = TypeVar("T")
 Row = tuple[bytes, bytes]
@@ -108,8 +109,8 @@ def refuse_revision_of_missing(ref: Reference, revision: int | None) -> None:
     claim that it had no entries then."""
     if revision:
         raise Compacted(
-            f"revision {revision} of {ref.name!r} is gone: the key space does not exist, since it was deleted"
-            " or is newer than the backup that was restored; read everything anew"
+            f"revision {revision} of {shown_name(ref.name)} is gone: the key space does not exist, since it"
+            " was deleted or is newer than the backup that was restored; read everything anew"
         )
 
 
@@ -204,7 +205,7 @@ class Ranges(Generic[T]):
         return Position.at(now.cluster, now.primitive, revisions)
 
     def _deleted(self) -> Deleted:
-        return Deleted(f"{self._ref.name!r} was deleted while a range of it was read")
+        return Deleted(f"{shown_name(self._ref.name)} was deleted while a range of it was read")
 
 
 def _merged(

@@ -26,6 +26,7 @@ from quorate.primitives.limits import PARTITIONS_DEFAULT
 from quorate.primitives.records import U64, Answer, Type
 from quorate.primitives.reference import Reference
 from quorate.primitives.registry import handle, names
+from quorate.primitives.together import shown_name
 from quorate.router.session.calls import Call, CallKind, CallQueue, SessionContext
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import partition_of_key, slot_of_name, slot_of_partition
@@ -235,7 +236,9 @@ class NameResolver:
         if call.key is not None:
             call.partition = partition_of_key(shard_map.salt, call.key, spread)
         elif call.partition >= spread:
-            text = f"{ref.name!r} has no partition {call.partition}: it has {spread}, counted from 0"
+            text = (
+                f"{shown_name(ref.name)} has no partition {call.partition}: it has {spread}, counted from 0"
+            )
             self._context.finish(call, None, ValueError(text))
             return []
         slot = ref.slots[call.partition]
@@ -269,14 +272,14 @@ def _fits(ref: Reference, found: Found, asked: int) -> bool:
 
 def _config_mismatch(ref: Reference, found: Found, asked: int) -> ConfigMismatch:
     if asked != found.partitions:
-        text = f"{ref.name!r} exists {_shape(found.partitions)}, not {_shape(asked)}"
+        text = f"{shown_name(ref.name)} exists {_shape(found.partitions)}, not {_shape(asked)}"
         return ConfigMismatch(f"{text}; leave partitions and pinned out to use it as it is")
     name = names().get(ref.type)
     option = handle(name).SETTING if name else ""
     if not option:
-        return ConfigMismatch(f"{ref.name!r} exists with another configuration")
+        return ConfigMismatch(f"{shown_name(ref.name)} exists with another configuration")
     had, wanted = _setting(option, found.config), _setting(option, ref.config or b"")
-    text = f"{ref.name!r} exists with {had}, not {wanted}; leave {option} out to use it as it is"
+    text = f"{shown_name(ref.name)} exists with {had}, not {wanted}; leave {option} out to use it as it is"
     if not found.config:
         text += f", or delete it and give {option} in every program: the first one to use it gave none"
     return ConfigMismatch(text)

@@ -411,3 +411,8 @@ async def test_each_method_does_as_a_step_what_it_does_alone_or_says_why_not(kin
             await called(kind, name, as_step=True)
     else:
         assert await called(kind, name, as_step=True) == await called(kind, name, as_step=False)
+
+
+async def test_a_lease_shows_the_key_and_the_name_apart(shop: Shop) -> None:
+    (lease,) = await shop.transact(step(shop.kv("settings").grant, 30))
+    assert "of 'settings' of 'shop 17'" in repr(lease)
