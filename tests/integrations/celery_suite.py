@@ -38,6 +38,11 @@ FAILING = {
     "test_chord.test_error_propagates_from_chord": "Celery's issue 6437; it fails with Redis, too",
     "test_chord.test_generator": "a header that is a generator runs to its end before its first task is sent",
     "test_concurrency_auto_sizes_prefork_pool": "its worker has no app that imports quorate.celery",
+    "test_pidbox_reset_after_repeated_control_errors": "an earlier test's worker forbids get(); passes alone",
+    **dict.fromkeys(
+        ("test_trace_log_arguments.test_task_success", "test_trace_log_arguments.test_task_failed"),
+        "on a busy computer: it gives the worker 10 ms to log a result that the caller has already",
+    ),
 }
 
 CONFTEST = '''
