@@ -201,7 +201,7 @@ class Transaction(Taking):
             if _place(running.ref) != _place(self._steps[0].ref):
                 raise running.refusal(
                     f"it does not lie together with {shown_name(self._steps[0].ref.name)}: open both by "
-                    "client.together(key), with the same key and namespace"
+                    "client.together(key) or with --together KEY, with the same key and namespace"
                 )
 
     async def run(self) -> tuple[Any, ...]:

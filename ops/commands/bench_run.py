@@ -65,7 +65,7 @@ def run(
     workloads
         What the load does: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, counter-map,
-        multimap, sorted-map, sorted-set, tree, log, kv, fanout, sessions, recovery or values.
+        multimap, sorted-map, sorted-set, tree, log, kv, transaction, fanout, sessions, recovery or values.
     callers
         Number of concurrent calls. Default: depends on the workload.
     rate

@@ -161,7 +161,7 @@ def _check_transaction(request: Command, table: PartitionTable) -> None:
             if not is_query:
                 _check_effects(as_command(request, part), operation, table)
         except Refused as refused:
-            raise Refused(refused.code, f"call {at + 1} of {len(parts)}: {refused.text}") from None
+            raise Refused(refused.code, f"step {at + 1} of {len(parts)}: {refused.text}") from None
 
 
 def check_batch(data: bytes, request: CommandBatch, table: PartitionTable) -> None:

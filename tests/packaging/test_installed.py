@@ -208,5 +208,5 @@ def test_a_program_passes_strict_type_checks_against_the_installed_package(
     with pytest.raises(AssertionError, match="Incompatible types in assignment"):
         call(*mypy, "wrong.py", cwd=project)
     (project / "wrong.py").write_text(PROGRAM.replace(".add, -1", ".add, 'one'"))
-    with pytest.raises(AssertionError, match='to "step" has incompatible type "str"'):
+    with pytest.raises(AssertionError, match='No overload variant of "step" matches'):
         call(*mypy, "wrong.py", cwd=project)

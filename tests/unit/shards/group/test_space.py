@@ -110,14 +110,14 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
     over.over, older.level = {PRIMITIVE: Over(Refused(Code.QUOTA, "the quota is reached"), None, None)}, 6
     for table, code in ((full_table(), Code.DISK_FULL), (over, Code.QUOTA)):
         transact(table, remove, remove._replace(op=map_machine.QueryOp.GET, kind=PartKind.QUERY))
-        with pytest.raises(Refused, match="call 2 of 2") as refused:
+        with pytest.raises(Refused, match="step 2 of 2") as refused:
             transact(table, remove, put)
         assert refused.value.code == code
     for wrong, text in [
         (put._replace(args=[b"no key"]), "key is"), (remove._replace(type=Type.CATALOG), "type is 1"),
         (remove._replace(op=map_machine.Op.LOCK, args=[KEY, True]), "LOCK cannot take part: it may wait"),
     ]:  # fmt: skip
-        with pytest.raises(Refused, match=f"call 2 of 2: {text}"):
+        with pytest.raises(Refused, match=f"step 2 of 2: {text}"):
             transact(PartitionTable(lambda primitive: 0), put, wrong)
     with pytest.raises(Refused, match="a transaction needs level 7"):
         transact(older, put)
