@@ -52,7 +52,7 @@ def test_a_meter_counts_from_its_creation(burner: subprocess.Popen[str]) -> None
     assert cost is not None
     assert 0.2 <= cost.cpu_seconds <= 0.5
     assert cost.written_bytes is not None
-    assert 3_000_000 <= cost.written_bytes <= 30_000_000  # The file system adds its own blocks.
+    assert 3_000_000 <= cost.written_bytes <= 10_000_000  # The file system adds its own blocks.
     assert cost.syncs == 3
     assert cost.resident_mb == [pytest.approx(resident_mb(burner.pid), abs=1)]
     assert 3 < resident_mb(burner.pid) < 100
