@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from types import TracebackType
 from typing import Final, NamedTuple, Self
 from urllib.parse import unquote
+from weakref import WeakValueDictionary
 
 import h2.config
 import h2.connection
@@ -47,6 +48,7 @@ class Connection:
         self._http: Final = h2.connection.H2Connection(
             h2.config.H2Configuration(client_side=True, header_encoding=None)
         )
+        self._streams: Final[WeakValueDictionary[int, Stream]] = WeakValueDictionary()
         self._http.initiate_connection()
         self._push()
 
@@ -69,7 +71,8 @@ class Connection:
             ("content-type", "application/grpc"), ("te", "trailers"),
             *([("token", self._token)] if self._token else ()),
         ])  # fmt: skip
-        return Stream(self, stream)
+        begun = self._streams[stream] = Stream(self, stream)
+        return begun
 
     def call(self, path: str, message: bytes) -> Answer:
         """Makes a call with one message each way."""
@@ -96,8 +99,9 @@ class Connection:
         """Whether nothing arrives for so long."""
         return not select.select([self._socket], [], [], seconds)[0]
 
-    def receive(self) -> list[h2.events.Event]:
-        """Waits for the next events. Raises TimeoutError, and ConnectionError if the server is gone."""
+    def receive(self) -> None:
+        """Waits for the next events, and gives each to its stream, whichever one is being read. Raises
+        TimeoutError, and ConnectionError if the server is gone."""
         data = self._socket.recv(_READ_BYTES)
         if not data:
             raise ConnectionError("the server has closed the connection")
@@ -106,7 +110,12 @@ class Connection:
             if isinstance(event, h2.events.DataReceived) and event.flow_controlled_length:
                 self._http.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
         self._push()
-        return events
+        for event in events:
+            if isinstance(event, h2.events.ConnectionTerminated):
+                raise ConnectionError("the server has ended the connection")
+            stream = self._streams.get(getattr(event, "stream_id", 0))
+            if stream is not None:
+                stream.take(event)
 
 
 class Stream:
@@ -140,12 +149,10 @@ class Stream:
                 return
             while when_silent is not None and self._connection.is_silent(silent_s):
                 when_silent()
-            for event in self._connection.receive():
-                self._take(event)
+            self._connection.receive()
 
-    def _take(self, event: h2.events.Event) -> None:
-        if getattr(event, "stream_id", self._number) != self._number:
-            return
+    def take(self, event: h2.events.Event) -> None:
+        """Takes an event of this stream."""
         if isinstance(event, h2.events.DataReceived):
             self._data += event.data or b""
         elif isinstance(event, (h2.events.ResponseReceived, h2.events.TrailersReceived)):
@@ -155,5 +162,3 @@ class Stream:
                 self.text = unquote(headers.get(b"grpc-message", b"").decode())
         elif isinstance(event, (h2.events.StreamEnded, h2.events.StreamReset)):
             self._has_ended = True
-        elif isinstance(event, h2.events.ConnectionTerminated):
-            raise ConnectionError("the server has ended the connection")

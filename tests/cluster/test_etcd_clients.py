@@ -154,6 +154,15 @@ def test_a_watch_that_a_compaction_ends_can_begin_again_where_it_is_told(nodes: 
         assert next(events)["kv"]["value"] == b"new"
 
 
+def test_a_connection_keeps_a_watchs_events_while_it_waits_for_other_answers(nodes: Nodes) -> None:
+    values = [b"%d" % number for number in range(20)]
+    with nodes.client("n1") as client:
+        events = client.watch(b"beside").events()
+        for value in values:
+            client.ask("Put", key=b"beside", value=value)
+        assert [next(events)["kv"]["value"] for _ in values] == values
+
+
 def test_leases_never_end_early_even_if_the_leader_is_killed(nodes: Nodes) -> None:
     leader = nodes.leader()
     other = next(name for name in NAMES if name != leader)
