@@ -3024,8 +3024,8 @@ class Kv(Handle):
         """Watches the changes from now on; see :class:`Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
-        first change. Raises Compacted if the history begins later, and BadPosition if the key space was
-        deleted and created again since. The other options are those of a map's
+        first change. Raises Compacted if the history begins later or the key space no longer exists, and
+        BadPosition if it was deleted and created again since. The other options are those of a map's
         :meth:`~quorate.primitives.watching.KeyedHandle.watch`.
 
         Besides a map's events there is ``range_removed``: many entries were removed at once. Its value is a
