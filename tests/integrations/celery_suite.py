@@ -39,6 +39,9 @@ FAILING = {
     "test_chord.test_generator": "a header that is a generator runs to its end before its first task is sent",
     "test_concurrency_auto_sizes_prefork_pool": "its worker has no app that imports quorate.celery",
     "test_pidbox_reset_after_repeated_control_errors": "an earlier test's worker forbids get(); passes alone",
+    "test_chord.test_mutable_errback_called_by_chord_from_group_fail_multiple_on_body_failure": (
+        "on a slow computer: it gives 42 errbacks some 2 s, and passes if it waits for each"
+    ),
     **dict.fromkeys(
         ("test_trace_log_arguments.test_task_success", "test_trace_log_arguments.test_task_failed"),
         "on a busy computer: it gives the worker 10 ms to log a result that the caller has already",
