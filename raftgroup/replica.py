@@ -415,7 +415,7 @@ class Replica:
             return None
         entries = log.take_unwritten()
         ready = Ready(
-            _hard_state(s, bool(entries)), entries, s.messages, s.messages_after_sync,
+            _hard_state(s, entries), entries, s.messages, s.messages_after_sync,
             _committed(s) if hands_out else (), reads.answered, reads.lost,
         )  # fmt: skip
         # Hand over empty lists too: later messages belong to the next sync.
@@ -433,10 +433,20 @@ class Replica:
         )  # fmt: skip
 
 
-def _hard_state(s: State, with_entries: bool) -> HardState | None:
-    """Returns the hard state if it must be written: the term or vote is new, or entries are written, together
-    with the commit index known then. A new commit index alone costs no write, since it may trail."""
-    if s.term == s.saved_term and s.vote == s.saved_vote and (s.commit == s.saved_commit or not with_entries):
+def _hard_state(s: State, entries: Sequence[Entry]) -> HardState | None:
+    """Returns the hard state if it must be written with ``entries``: the term or vote is new, or the saved
+    commit index trails too far. A new commit index without entries costs no write.
+
+    It must not trail behind a change of membership, which takes effect when it is applied. After a restart
+    the replica would count votes by a membership that is two changes old, or wait for voters that were
+    destroyed because it had acknowledged a later entry.
+    """
+    for entry in entries:
+        if entry.kind == EntryKind.MEMBERSHIP:
+            s.last_change = entry.index
+    allowed = 0 if s.saved_commit < s.last_change else s.config.commit_trail_max
+    is_due = len(entries) > 0 and s.commit - s.saved_commit > allowed
+    if s.term == s.saved_term and s.vote == s.saved_vote and not is_due:
         return None
     s.saved_term, s.saved_vote, s.saved_commit = s.term, s.vote, s.commit
     # The named tuple's constructor would cost more than the rest of this function.

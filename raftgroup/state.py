@@ -32,9 +32,9 @@ class State:
 
     __slots__ = (
         "acknowledge", "applied", "candidacy", "clock", "commit", "config", "elapsed", "failures", "handed",
-        "heartbeat_elapsed", "id", "incoming", "is_ahead", "leader", "log", "may_need_snapshot",
-        "members_told", "membership", "messages", "messages_after_sync", "outgoing", "own", "own_first",
-        "peers",
+        "heartbeat_elapsed", "id", "incoming", "is_ahead", "last_change", "leader", "log",
+        "may_need_snapshot", "members_told", "membership", "messages", "messages_after_sync", "outgoing",
+        "own", "own_first", "peers",
         "pending_membership", "prevotes", "progress", "quick_prevotes", "random", "reads", "rest_offer",
         "role", "saved_commit", "saved_term", "saved_vote", "term", "term_unsynced", "timeout",
         "transfer_elapsed", "transfer_term", "transferee", "uncommitted_bytes", "vote", "voters", "votes",
@@ -56,6 +56,8 @@ class State:
         self.vote = self.saved_vote = hard_state.vote
         self.commit = Index(max(hard_state.commit, applied))
         self.saved_commit = hard_state.commit
+        self.last_change = self.log.last
+        """No entry after this one that was handed over for writing changes the membership."""
         self.term_unsynced = unsynced
         """The term may not be durable yet, so messages of this term wait for a sync."""
         self.applied = applied

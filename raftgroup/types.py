@@ -215,6 +215,8 @@ class Config:
     """Proposals beyond this are refused until some commit."""
     tail_bytes_max: int = 2 << 20
     """Recent entries kept in memory for followers; older ones are read from the store."""
+    commit_trail_max: int = 64
+    """The saved commit index may trail by so many entries. To save it with each one costs a row."""
     rests: bool = False
     """Whether the group may rest, see ``resting.py``. The host must watch the leader's host then."""
 

@@ -25,7 +25,7 @@ from quorate.raftgroup.types import (
 
 CONFIG = Config(
     election_ticks=6, heartbeat_ticks=2, append_bytes_max=200, inflight_messages_max=3,
-    inflight_bytes_max=800, committed_bytes_max=300, tail_bytes_max=600,
+    inflight_bytes_max=800, committed_bytes_max=300, tail_bytes_max=600, commit_trail_max=8,
 )  # fmt: skip
 WIRE_MAX = 60
 AFTER_SYNC = {MessageKind.VOTE, MessageKind.VOTE_REPLY, MessageKind.APPEND_REPLY}

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.read_rounds import ROUNDS_MAX
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import (
@@ -175,6 +176,44 @@ def test_commit_alone_costs_no_write_and_is_saved_with_the_next_entries() -> Non
     assert take(made, log).hard_state is None
     made.step(message(MessageKind.APPEND, TWO, 1, index=2, log_term=1, commit=2, entries=entries(3, 1)))
     assert take(made, log).hard_state == HardState(Term(1), ReplicaId(0), Index(2))
+
+
+def follow(made: Replica, log: Log, *kinds: int) -> list[int]:
+    """Appends an entry of each kind, which tells that the one before it is committed. Returns the commit
+    indexes that were saved."""
+    saved = []
+    for kind in kinds:
+        last = made.last_index
+        data = encode_membership(THREE_VOTERS) if kind == EntryKind.MEMBERSHIP else b"x"
+        entry = Entry(Term(1), Index(last + 1), kind, data)
+        made.step(message(MessageKind.APPEND, TWO, 1, index=last, log_term=1, commit=last, entries=[entry]))
+        hard = take(made, log).hard_state
+        if hard is not None:
+            saved.append(hard.commit)
+    return saved
+
+
+def test_the_saved_commit_index_trails_no_further_than_its_limit() -> None:
+    made, log = replica(1, commit=1, config=Config(commit_trail_max=3))
+    assert follow(made, log, *[EntryKind.NORMAL] * 10) == [5, 9]
+
+
+@pytest.mark.parametrize("following", [EntryKind.MEMBERSHIP, EntryKind.EMPTY, EntryKind.NORMAL])
+def test_an_entry_that_tells_of_a_committed_change_of_members_is_saved_with_that_news(following: int) -> None:
+    """Otherwise a restart leaves the replica two memberships behind, or with voters that are destroyed."""
+    made, log = replica(1, commit=1)
+    assert follow(made, log, EntryKind.NORMAL, EntryKind.MEMBERSHIP, following)[-1] == 3
+
+
+def test_the_commit_index_trails_again_once_a_change_of_members_is_saved_as_committed() -> None:
+    made, log = replica(1, commit=1)
+    assert follow(made, log, EntryKind.MEMBERSHIP, *[EntryKind.NORMAL] * 10) == [2]
+
+
+def test_a_change_of_members_from_before_a_restart_is_saved_as_committed_too() -> None:
+    made, log = replica(1, 1, commit=1)
+    log.stored[1] = Entry(Term(1), Index(2), EntryKind.MEMBERSHIP, encode_membership(THREE_VOTERS))
+    assert follow(made, log, EntryKind.EMPTY) == [2]
 
 
 def test_committed_entries_are_handed_out_in_limited_portions() -> None:
