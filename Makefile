@@ -15,10 +15,14 @@
 .PHONY: help dev tell-time test wheel fast test-fast lint generated install install-dev install-test install-bench install-peers \
 	install-peers-fast install-faults lock clean
 
-# The interpreter for .venv: the first of these that runs and is Python 3.11 or newer.
+# The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that was built with
+# optimizations, or else the first that runs and is Python 3.11 or newer.
 CANDIDATES = python3.11 python3.12 python3.13 python3.14 python3
-PYTHON ?= $(shell for p in $(CANDIDATES); do \
+PREFERRED_PYTHON = $(shell IFS=:; for p in $(CANDIDATES); do for folder in $$PATH; do \
+	"$$folder/$$p" -I shards/process/interpreter.py >/dev/null 2>&1 && echo "$$folder/$$p" && exit; done; done)
+FIRST_PYTHON = $(shell for p in $(CANDIDATES); do \
 	"$$p" -c 'import sys; sys.exit(sys.version_info < (3, 11))' >/dev/null 2>&1 && echo "$$p" && break; done)
+PYTHON ?= $(or $(PREFERRED_PYTHON),$(FIRST_PYTHON))
 
 VENV := .venv
 FAST := .venv-fast

@@ -35,6 +35,7 @@ INTERPRETED = {
     "quorate/router/client/together.py": "its class derives from an interpreted one",
     "quorate/router/tls.py": "its errors derive from OSError",
     "quorate/shards/node/blocking_embedding.py": "its class derives from an interpreted one",
+    "quorate/shards/process/interpreter.py": "a command runs it once",
     "quorate/shards/store/cursors.py": "weak references to its objects are needed",
 }
 """Synchronous modules that are not compiled, or folders of them, and why."""

@@ -12,6 +12,7 @@ from tempfile import TemporaryFile
 from typing import Final
 
 from quorate.bench.runs.results import MachineInfo
+from quorate.shards.process import interpreter
 
 SYNCS: Final = 50
 """How many syncs are timed."""
@@ -23,7 +24,7 @@ def describe(directory: Path) -> MachineInfo:
     return MachineInfo(
         cpu=_cpu(), cores=len(os.sched_getaffinity(0)), memory_gb=round(_memory_gb(), 1),
         system=f"{platform.system()} {platform.release()}",
-        python=platform.python_version(),
+        python=interpreter.description(),
         disk=f"{_disk(directory)}, {_sync_us(directory):.0f} µs a sync",
     )  # fmt: skip
 

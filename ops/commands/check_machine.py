@@ -26,7 +26,7 @@ _PARTS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
 def perf(
     directory: DataDirectory = Path(), /, *, groups: Positive = GROUPS_DEFAULT, write: Written = "table"
 ) -> int:
-    """Check whether this computer is fit for a node: disk, processors, clock, limits, memory.
+    """Check whether this computer is fit for a node: disk, processors, Python, clock, limits, memory.
 
     It takes about four seconds. Run it while the computer does its usual work. Exit code 0: fit, perhaps with
     weak points. 1: not fit.

@@ -11,6 +11,7 @@ from quorate.ops.arguments import GLOBAL
 from quorate.ops.output import Format, write_record
 from quorate.ops.program import Parameter
 from quorate.primitives import codec
+from quorate.shards.process.interpreter import optimization
 
 Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 _PACKAGES: Final = ("trio", "anyio", "rocksdict", "cbor2", "msgspec")
@@ -19,6 +20,9 @@ _PACKAGES: Final = ("trio", "anyio", "rocksdict", "cbor2", "msgspec")
 
 def show_version(*, write: Written = "table") -> None:
     """Print the installed version, whether its core is compiled, and what it runs on.
+
+    `python_build` is `not optimized` for a Python that was built without `--enable-optimizations`. Nodes and
+    clients need 10 to 20 % more processor time on it.
 
     Parameters
     ----------
@@ -35,6 +39,7 @@ def versions() -> dict[str, str | None]:
         "quorate": _version("quorate"),
         "core": "interpreted" if file.suffix == ".py" else "compiled",
         "python": f"{platform.python_implementation()} {platform.python_version()}",
+        "python_build": optimization(),
         "system": platform.platform(),
         **{name: _version(name) for name in _PACKAGES},
         "directory": str(file.parents[1]),

@@ -17,6 +17,8 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Final, Literal, NamedTuple
 
+from quorate.shards.process import interpreter
+
 Verdict = Literal["fit", "weak", "unfit"]
 
 SYNC_WEAK_MS: Final = 10.0
@@ -98,6 +100,8 @@ class Computer:
     space: int
     """Free bytes on the disk."""
     filesystem: str
+    python_build: str
+    """Whether Python was built with optimizations: a result of ``interpreter.optimization``."""
 
 
 def measure(folder: Path) -> Computer:
@@ -114,6 +118,7 @@ def measure(folder: Path) -> Computer:
         drift=abs(drift),
         files=math.inf if hard == resource.RLIM_INFINITY else hard, memory=_memory(),
         space=disk.f_bavail * disk.f_frsize, filesystem=_filesystem(folder),
+        python_build=interpreter.optimization(),
     )  # fmt: skip
 
 
@@ -143,6 +148,7 @@ def _findings(it: Computer, groups: int) -> Iterator[Finding]:
         "speed", f"{it.steps:.0f} million steps a second", -it.steps, -STEPS_WEAK, -STEPS_WEAK / 10,
         "a node serves less than half of the documented load",
     )  # fmt: skip
+    yield _built(it.python_build)
     yield _judged(
         "memory", "unknown" if it.memory == math.inf else _size(it.memory), -it.memory, -MEMORY_WEAK,
         -MEMORY_UNFIT, "a node with much data needs 250 MB, and the system some to cache its tables",
@@ -185,6 +191,12 @@ def _kept(filesystem: str) -> Finding:
         reason = "an outage of the network stops the node: use a local disk"
         return Finding("file system", filesystem, "weak", reason)
     return Finding("file system", filesystem, "fit", "")
+
+
+def _built(python_build: str) -> Finding:
+    if python_build == interpreter.NOT_OPTIMIZED:
+        return Finding("python build", python_build, "weak", interpreter.REMEDY)
+    return Finding("python build", python_build, "fit", "")
 
 
 def _size(count: float) -> str:

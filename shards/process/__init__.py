@@ -6,5 +6,5 @@
 - ``accepting.py``: accepts the TCP connections of clients
 - ``connection_limits.py``, ``refused_clients.py``: whom the node refuses
 - ``audit_file.py``: the file of the audit log
-- ``usage.py``: what the process uses of its computer
+- ``usage.py``, ``interpreter.py``: what the process uses of its computer, and how its Python was built
 """

@@ -170,6 +170,7 @@ def test_version_tells_whether_the_core_is_compiled(capsys: pytest.CaptureFixtur
     printed = json.loads(capsys.readouterr().out)
     assert printed["quorate"] == number
     assert printed["core"] == ("compiled" if IS_COMPILED else "interpreted")
+    assert printed["python_build"] in ("optimized", "not optimized")
     assert printed["trio"] == trio.__version__
 
 
