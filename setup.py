@@ -58,6 +58,16 @@ ONCE = re.compile(
     re.MULTILINE,
 )
 """Declarations of functions that run once, when a module is imported. They are a quarter of the code."""
+DIRECT_CALLS = ["-fvisibility=hidden", "-fno-plt"]
+"""Without these, each call within the core goes through a table, as if another library could replace it."""
+LAYOUT = [
+    "-freorder-blocks-and-partition", "-freorder-blocks-algorithm=stc", "-freorder-functions",
+    "-finline-small-functions", "-foptimize-sibling-calls",
+]  # fmt: skip
+"""The part of gcc's -O2 that pays here: it keeps the code that runs together, apart from what handles errors.
+The core is much larger than a processor's caches."""
+FAILING = ("CPy_AddTraceback", "CPy_AttributeError", "CPy_TypeError", "CPy_TypeErrorTraceback")
+"""Functions of mypyc that only code which handles an error calls."""
 COUNTING = ["-fprofile-generate"]
 COUNTED = ["-fprofile-use", "-fprofile-partial-training", "-fprofile-correction"]
 TRAINING = ["-P", "-m", "quorate.bench.micro", "--repeats", "1", "--count", "20000"]
@@ -92,6 +102,7 @@ def join_files(core: Extension, is_gcc: bool) -> None:
         # Optimizing what runs once would take a third of the time.
         once = ONCE.findall((folder / f"__native_internal_{GROUP}.h").read_text(encoding="utf-8"))
         declarations += "".join(f'extern {name} __attribute__((cold, optimize("O0")));\n' for name in once)
+        declarations += "".join(f"extern __typeof__({f}) {f} __attribute__((cold));\n" for f in FAILING)
     sizes = {Path(source).name: Path(source).stat().st_size for source in core.sources}
     parts = [declarations] * PARTS
     before = 0
@@ -124,6 +135,7 @@ class BuildCore(build_ext):
         core, *modules = self.extensions
         is_gcc = self._is_gcc()
         join_files(core, is_gcc)
+        core.extra_compile_args = [*core.extra_compile_args, *DIRECT_CALLS, *(LAYOUT if is_gcc else [])]
         if is_gcc:
             self._precompile_python(modules)
         profiles = is_gcc and os.environ.get("QUORATE_PGO") == "1"
