@@ -18,6 +18,7 @@ import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from quorate.primitives.binary import u16_at, u32_at, u64_at
 from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.ids import GROUP_SLOT, PrimitiveId, Revision, SlotId
@@ -112,12 +113,13 @@ COMMAND_HEADER: Final = struct.Struct(">B16sQHIQQHQHBBHH")
 _COMMAND_HEAD: Final = struct.Struct(COMMAND_HEADER.format[:8])
 """The part that a session's commands in a slot share: kind, session, number, slot and epoch."""
 _COMMAND_REST: Final = struct.Struct(f">{COMMAND_HEADER.format[8:]}")
-_COMMAND: Final = struct.Struct(">x16sQHIQQ10sHBBHH")
-"""The same for decoding: without the kind, and with the primitive's id as one field."""
-_COMMAND_BYTES: Final = _COMMAND.size
+_COMMAND_BYTES: Final = COMMAND_HEADER.size
+_TYPE_AT: Final = 59
+_EXCEPTION_COUNT_AT: Final = 61
+_LAST_FIELD_AT: Final = 63
+"""Offsets in it. The last field is the length of a command's arguments, or a batch's number of commands."""
 QUERY_HEADER: Final = struct.Struct(">BHIHQHBBBQH")
-_QUERY: Final = struct.Struct(">xHI10sHBBBQH")
-"""Likewise."""
+_QUERY_BYTES: Final = QUERY_HEADER.size
 _READ_AT: Final = struct.calcsize(">BHIHQHBB")
 """The offset of a query's read level."""
 REGISTER_RECORD: Final = struct.Struct(">B16sII")
@@ -146,12 +148,6 @@ _REPLACING: Final = (MoveStep.ACTIVATE, MoveStep.RELEASE)
 _BATCH_KIND: Final = bytes((Kind.BATCH,))
 _SIZES: Final = tuple(struct.Struct(f">{count}H{count}I") for count in range(BATCH_COMMANDS_MAX + 1))
 """By the number of commands: the lengths of a batch's arguments and bodies."""
-
-
-def u32_at(data: bytes, at: int) -> int:
-    """Decodes 4 bytes. Raises ``IndexError`` beyond the end."""
-    # When compiled, this takes a third of the time of a struct.
-    return data[at] << 24 | data[at + 1] << 16 | data[at + 2] << 8 | data[at + 3]
 
 
 class Command(NamedTuple):
@@ -429,10 +425,17 @@ def join_query(
     args: bytes, body: bytes,
 ) -> bytes:  # fmt: skip
     """Encodes a query from encoded arguments of at most ``ARGUMENT_BYTES_MAX``."""
-    header = QUERY_HEADER.pack(
-        Kind.QUERY, slot, epoch, primitive[0], primitive[1], partition, type, op, read, bound, len(args)
+    return query_header(slot, epoch, primitive, partition, type, op, read, bound, len(args)) + args + body
+
+
+def query_header(
+    slot: int, epoch: int, primitive: PrimitiveId, partition: int, type: int, op: int, read: int, bound: int,
+    args_bytes: int,
+) -> bytes:  # fmt: skip
+    """Encodes what a query has in front of its arguments."""
+    return QUERY_HEADER.pack(
+        Kind.QUERY, slot, epoch, primitive[0], primitive[1], partition, type, op, read, bound, args_bytes
     )
-    return b"".join((header, args, body))
 
 
 def encode_command(command: Command) -> bytes:
@@ -552,86 +555,91 @@ def decode_progress(data: bytes) -> MoveProgress:
 
 def decode_command(data: bytes) -> Command:
     """Decodes a command. Raises :class:`BadRecord`."""
+    at = _arguments_at(data, "a command")
+    args_bytes = u16_at(data, _LAST_FIELD_AT)
+    end = at + args_bytes
     try:
-        (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op,
-         exception_count, args_bytes) = _COMMAND.unpack_from(data)  # fmt: skip
-        at = _COMMAND_BYTES
-        exceptions: tuple[int, ...] = ()
-        if exception_count:
-            exceptions = struct.unpack_from(f">{exception_count}Q", data, at)
-            at += 8 * exception_count
-        end: int = at + args_bytes
         if args_bytes > ARGUMENT_BYTES_MAX or end > len(data):
             raise BadRecord("arguments too large, or shorter than the header says")
-        return tuple.__new__(Command, (
-            session_id, number, slot, epoch, sequence, acknowledged, _primitive_id(primitive), partition,
-            type_, op, exceptions, unpack(data[at:end]), data[end:],
-        ))  # fmt: skip
-    except struct.error:
-        raise BadRecord("a command cut short") from None
+        args = unpack(data[at:end])
     except ValueError as error:
         raise BadRecord(f"not a command: {error}") from error
+    command: Command = _with_header(Command, data, at, args, data[end:])
+    return command
 
 
 def decode_batch(data: bytes) -> CommandBatch:
     """Decodes a batch. Raises :class:`BadRecord`."""
+    sizes_at = _arguments_at(data, "a batch")
+    count = u16_at(data, _LAST_FIELD_AT)
+    if not 0 < count <= BATCH_COMMANDS_MAX:
+        raise BadRecord(f"not a batch: a batch of {count} commands; 1 to {BATCH_COMMANDS_MAX} are taken")
+    if data[_TYPE_AT] <= Type.SYSTEM:
+        raise BadRecord(f"not a batch: a batch for type {data[_TYPE_AT]}, whose commands come one by one")
+    lengths_at = sizes_at + 2 * count
+    at = end = lengths_at + 4 * count
+    if at > len(data):
+        raise BadRecord("a batch cut short")
+    for index in range(count):
+        end += u16_at(data, sizes_at + 2 * index) + u32_at(data, lengths_at + 4 * index)
+    if end != len(data):
+        raise BadRecord("not a batch: a batch whose length is not its own")
+    args: list[list[Any]] = []
     try:
-        (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op,
-         exception_count, commands) = _COMMAND.unpack_from(data)  # fmt: skip
-        count: int = commands
-        if not 0 < count <= BATCH_COMMANDS_MAX:
-            raise BadRecord(f"a batch of {count} commands; 1 to {BATCH_COMMANDS_MAX} are taken")
-        if type_ <= Type.SYSTEM:
-            raise BadRecord(f"a batch for type {type_}, whose commands come one by one")
-        at: int = _COMMAND_BYTES
-        exceptions: tuple[int, ...] = ()
-        if exception_count:
-            exceptions = struct.unpack_from(f">{exception_count}Q", data, at)
-            at += 8 * exception_count
-        layout = _SIZES[count]
-        sizes: tuple[int, ...] = layout.unpack_from(data, at)
-        at += layout.size
-        if at + sum(sizes) != len(data):
-            raise BadRecord("a batch whose length is not its own")
-        args: list[list[Any]] = []
-        bodies: list[bytes] = []
         for index in range(count):
-            size = sizes[index]
+            size = u16_at(data, sizes_at + 2 * index)
             if size > ARGUMENT_BYTES_MAX:
                 raise BadRecord("arguments too large")
             args.append(unpack(data[at : at + size]))
             at += size
-        for index in range(count, 2 * count):
-            size = sizes[index]
-            bodies.append(data[at : at + size])
-            at += size
-        return tuple.__new__(CommandBatch, (
-            session_id, number, slot, epoch, sequence, acknowledged, _primitive_id(primitive), partition,
-            type_, op, exceptions, args, bodies,
-        ))  # fmt: skip
-    except struct.error:
-        raise BadRecord("a batch cut short") from None
     except ValueError as error:
         raise BadRecord(f"not a batch: {error}") from error
+    bodies: list[bytes] = []
+    for index in range(count):
+        size = u32_at(data, lengths_at + 4 * index)
+        bodies.append(data[at : at + size])
+        at += size
+    batch: CommandBatch = _with_header(CommandBatch, data, sizes_at, args, bodies)
+    return batch
+
+
+def _arguments_at(data: bytes, what: str) -> int:
+    """Where the header and the exceptions of a command or a batch end. Raises :class:`BadRecord`."""
+    if len(data) >= _COMMAND_BYTES:
+        at = _COMMAND_BYTES + 8 * u16_at(data, _EXCEPTION_COUNT_AT)
+        if at <= len(data):
+            return at
+    raise BadRecord(f"{what} cut short")
+
+
+def _with_header(kind: Any, data: bytes, end: int, args: object, body: object) -> Any:
+    """Makes a command or a batch. The offsets are those of ``COMMAND_HEADER``; its exceptions end at
+    ``end``."""
+    exceptions: tuple[int, ...] = ()
+    if end > _COMMAND_BYTES:
+        exceptions = tuple([u64_at(data, at) for at in range(_COMMAND_BYTES, end, 8)])
+    return tuple.__new__(kind, (
+        data[1:17], u64_at(data, 17), u16_at(data, 25), u32_at(data, 27), u64_at(data, 31), u64_at(data, 39),
+        _primitive_id(data[47:57]), u16_at(data, 57), data[_TYPE_AT], data[60], exceptions, args, body,
+    ))  # fmt: skip
 
 
 def decode_query(data: bytes) -> Query:
-    """Decodes a query. Raises :class:`BadRecord`."""
+    """Decodes a query. The offsets are those of ``QUERY_HEADER``. Raises :class:`BadRecord`."""
+    if len(data) < _QUERY_BYTES:
+        raise BadRecord("a query cut short")
+    args_bytes = u16_at(data, 30)
+    end = _QUERY_BYTES + args_bytes
     try:
-        (slot, epoch, primitive, partition, type_, op, read, bound,
-         args_bytes) = _QUERY.unpack_from(data)  # fmt: skip
-        at = QUERY_HEADER.size
-        end = at + args_bytes
         if args_bytes > ARGUMENT_BYTES_MAX or end > len(data):
             raise BadRecord("arguments too large, or shorter than the header says")
-        return tuple.__new__(Query, (
-            slot, epoch, _primitive_id(primitive), partition, type_, op, read, bound,
-            unpack(data[at:end]), data[end:],
-        ))  # fmt: skip
-    except struct.error:
-        raise BadRecord("a query cut short") from None
+        args = unpack(data[_QUERY_BYTES:end])
     except ValueError as error:
         raise BadRecord(f"not a query: {error}") from error
+    return tuple.__new__(Query, (
+        u16_at(data, 1), u32_at(data, 3), _primitive_id(data[7:17]), u16_at(data, 17), data[19], data[20],
+        data[_READ_AT], u64_at(data, 22), args, data[end:],
+    ))  # fmt: skip
 
 
 def decode_record(data: bytes) -> Record:
@@ -734,7 +742,7 @@ def encode_batch_answer(answers: list[bytes]) -> bytes:
 
 def count_answers(answer: bytes) -> int:
     """Returns the number of commands that an answer is for."""
-    return int(ANSWER_HEADER.unpack_from(answer)[1]) if answer[0] in (Code.BATCH, Code.BATCH_OK) else 1
+    return u64_at(answer, 1) if answer[0] in (Code.BATCH, Code.BATCH_OK) else 1
 
 
 class Answer(NamedTuple):
@@ -767,7 +775,9 @@ def level_of_entry(data: bytes) -> int:
 
 def time_of_entry(data: bytes) -> int:
     """Returns the log time in ms of an entry with this data. Raises ``struct.error`` if it is too short."""
-    return int(U64.unpack_from(data)[0]) & _LOG_TIME_MASK
+    if len(data) < 8:
+        raise struct.error(f"the data of an entry has {len(data)} bytes, too few for its time")
+    return u64_at(data, 0) & _LOG_TIME_MASK
 
 
 def is_move(data: bytes) -> bool:

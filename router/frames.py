@@ -13,6 +13,7 @@ import struct
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from quorate.primitives.binary import u16_at, u32_at, u64_at
 from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code, InvariantViolation, ProtocolError
 from quorate.primitives.limits import (
@@ -20,8 +21,9 @@ from quorate.primitives.limits import (
     CLIENT_FRAME_BYTES_MAX,
     ENVELOPE_BYTES_MAX,
     NODE_FRAME_BYTES_MAX,
+    SHARED_FRAME_BYTES_MAX,
 )
-from quorate.primitives.records import U32, U64, Answer
+from quorate.primitives.records import U32, Answer
 
 VERSION: Final = 2
 """The newest version of the client protocol that this release supports."""
@@ -30,12 +32,10 @@ HEADER_BYTES: Final = HEADER.size
 
 _REQUEST: Final = struct.Struct(">IQI")
 _ANSWER: Final = struct.Struct(">IQ")
-_TOLD: Final = struct.Struct(">IQBQ")
+_TOLD_BYTES: Final = struct.calcsize(">IQBQ")
 """The head of an answer with the code and revision that follow it."""
-_TOLD_BYTES: Final = _TOLD.size
-_PART: Final = struct.Struct(">IBQ")
+_PART_BYTES: Final = struct.calcsize(">IBQ")
 """Length, code and revision of an answer within a batch reply."""
-_PART_BYTES: Final = _PART.size
 _new_answer: Final = tuple.__new__
 REQUEST_OVERHEAD_BYTES: Final = _REQUEST.size
 """The size of a request in OPS without its record."""
@@ -197,7 +197,7 @@ def decode_requests(payload: bytes) -> Iterator[tuple[int, int, bytes]]:
     while at < end:
         if at + 16 > end:
             raise ProtocolError("a request is cut short")
-        size, request, group = _REQUEST.unpack_from(payload, at)
+        size, request, group = u32_at(payload, at), u64_at(payload, at + 4), u32_at(payload, at + 12)
         start = at + 16
         at += 4 + size
         if size < 12 or at > end:
@@ -213,6 +213,36 @@ def encode_answers(answers: Iterable[tuple[int, bytes]]) -> bytes:
         parts.append(_ANSWER.pack(8 + len(answer), request))
         parts.append(answer)
     return encode_frame(FrameKind.ANSWERS, b"".join(parts), NODE_FRAME_BYTES_MAX)
+
+
+class AnswerWriter:
+    """Encodes answers for one connection as they come, in frames that stay within the client's limit."""
+
+    __slots__ = ("_frames", "_parts", "_size")
+
+    def __init__(self) -> None:
+        self._frames: Final[list[bytes]] = []
+        self._parts: list[bytes] = []
+        self._size = 0
+
+    def add(self, request: int, answer: bytes) -> None:
+        """Appends an answer; see :func:`encode_answers`."""
+        size = len(answer) + ANSWER_OVERHEAD_BYTES
+        if self._size + size > SHARED_FRAME_BYTES_MAX:
+            self._cut()
+        self._parts.append(_ANSWER.pack(8 + len(answer), request))
+        self._parts.append(answer)
+        self._size += size
+
+    def frames(self) -> list[bytes]:
+        """Returns the frames with all answers."""
+        self._cut()
+        return self._frames
+
+    def _cut(self) -> None:
+        if self._parts:
+            self._frames.append(encode_frame(FrameKind.ANSWERS, b"".join(self._parts), NODE_FRAME_BYTES_MAX))
+            self._parts, self._size = [], 0
 
 
 def decode_answers(payload: bytes) -> Iterator[tuple[int, bytes]]:
@@ -267,13 +297,11 @@ class AnswerReader:
             return self._next_part()
         if at >= end:
             return False
-        size: int
-        if at + _TOLD_BYTES <= end:
-            size, self.request, self.code, self.revision = _TOLD.unpack_from(payload, at)
-        elif at + 12 <= end:
-            size, self.request = _ANSWER.unpack_from(payload, at)
-        else:
+        if at + 12 > end:
             raise ProtocolError("an answer is cut short")
+        size, self.request = u32_at(payload, at), u64_at(payload, at + 4)
+        if at + _TOLD_BYTES <= end:
+            self.code, self.revision = payload[at + 12], u64_at(payload, at + 13)
         if size < _TOLD_BYTES - 4:
             self.code = -1
         self._result_at = at + _TOLD_BYTES
@@ -292,7 +320,7 @@ class AnswerReader:
         if self._at != self._result_at + 8 or not 0 < count <= BATCH_COMMANDS_MAX:
             raise ProtocolError("a RUN answer has a wrong length, or counts no answers or too many")
         self.code = Code.OK
-        (self.revision,) = U64.unpack_from(self._payload, self._result_at)
+        self.revision = u64_at(self._payload, self._result_at)
         if self.revision + count > 1 << 64:
             raise ProtocolError("a RUN answer goes beyond the last revision")
         self._run_left = count - 1
@@ -307,8 +335,8 @@ class AnswerReader:
         at, end = self._at, self._batch_end
         if at + _PART_BYTES > end:
             raise ProtocolError("an answer of a batch is cut short")
-        size: int
-        size, self.code, self.revision = _PART.unpack_from(self._payload, at)
+        payload = self._payload
+        size, self.code, self.revision = u32_at(payload, at), payload[at + 4], u64_at(payload, at + 5)
         self._result_at = at + _PART_BYTES
         self._at = at = at + 4 + size
         if size < _PART_BYTES - 4 or at > end or self.code == Code.BATCH or self.code == Code.BATCH_OK:
@@ -387,13 +415,12 @@ class Splitter:
         """How many bytes the unfinished frame lacks, or its header if that is incomplete."""
         if len(buffer) < HEADER_BYTES:
             return HEADER_BYTES - len(buffer)
-        return self._header(buffer, 0)[0] + HEADER_BYTES - len(buffer)
+        return self._header(bytes(buffer[:HEADER_BYTES]), 0)[0] + HEADER_BYTES - len(buffer)
 
-    def _header(self, data: bytes | bytearray, at: int) -> tuple[int, int]:
-        size: int
-        size, kind, flags, reserved = HEADER.unpack_from(data, at)
+    def _header(self, data: bytes, at: int) -> tuple[int, int]:
+        size = u32_at(data, at)
         if size > self.frame_bytes_max:
             raise NoFrame(f"a frame has {size} bytes; the limit is {self.frame_bytes_max} here")
-        if flags or reserved:
+        if data[at + 5] or u16_at(data, at + 6):
             raise NoFrame("a frame header has reserved bits set")
-        return size, kind
+        return size, data[at + 4]

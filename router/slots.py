@@ -16,6 +16,8 @@ from xxhash import xxh3_64_intdigest
 from quorate.primitives.ids import SLOTS, PrimitiveId, SlotId
 from quorate.primitives.together import SEPARATOR
 
+_hash: Final = xxh3_64_intdigest
+"""Compiled code looks an imported name up at each call, but not this one."""
 _PRIMITIVE: Final = struct.Struct(">HQ")
 
 
@@ -31,7 +33,7 @@ def slot_of_name(salt: bytes, namespace: str, name: str) -> SlotId:
         name = unicodedata.normalize("NFC", name)
     if not namespace.isascii():
         namespace = unicodedata.normalize("NFC", namespace)
-    return SlotId(xxh3_64_intdigest(b"".join((salt, namespace.encode(), b"\0", name.encode()))) % SLOTS)
+    return SlotId(_hash(b"".join((salt, namespace.encode(), b"\0", name.encode()))) % SLOTS)
 
 
 @lru_cache(4096)
@@ -39,7 +41,7 @@ def slot_of_partition(salt: bytes, primitive: PrimitiveId, partition: int) -> Sl
     """The slot of a partition. The primitive's id, 10 bytes, is the routing key of the first partition. The
     others follow in consecutive slots, because those belong to as many groups as possible
     (:mod:`router.ring`)."""
-    first = xxh3_64_intdigest(salt + _PRIMITIVE.pack(primitive[0], primitive[1]))
+    first = _hash(salt + _PRIMITIVE.pack(primitive[0], primitive[1]))
     return SlotId((first + partition) % SLOTS)
 
 
@@ -53,4 +55,4 @@ def holds(salt: bytes, slot: int, primitive: PrimitiveId, partition: int, partit
 
 def partition_of_key(salt: bytes, key: bytes, partitions: int) -> int:
     """The partition of an encoded key, in a primitive with ``partitions`` (at least 1)."""
-    return xxh3_64_intdigest(salt + key) % partitions
+    return _hash(salt + key) % partitions

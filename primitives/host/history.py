@@ -17,6 +17,7 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from quorate.primitives.binary import u16_at
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer, host_prefix
@@ -95,8 +96,8 @@ def read_event(event_id: bytes, row: bytes) -> Event:
 
 def value_of(row: bytes) -> bytes:
     """Returns the value in an event's row."""
-    _, flags, _, length = HEAD.unpack_from(row)
-    return row[_HEAD_BYTES + length + (_EVENT_ID_BYTES if flags & HAS_PREVIOUS else 0) :]
+    key_bytes = u16_at(row, _HEAD_BYTES - 2)
+    return row[_HEAD_BYTES + key_bytes + (_EVENT_ID_BYTES if row[1] & HAS_PREVIOUS else 0) :]
 
 
 def history_prefix(slot: int, primitive: PrimitiveId, partition: int) -> bytes:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, Protocol
 
@@ -25,7 +24,7 @@ from quorate.primitives.records import (
     Type,
     join_batch,
     join_command,
-    join_query,
+    query_header,
 )
 from quorate.primitives.reference import Reference
 from quorate.router.session.leases import LeaseClock
@@ -252,70 +251,97 @@ class Call:
             self.primitive == call.primitive and self.partition == call.partition and self.type == call.type
         )
 
-    def query_record(self, epoch: int, bound: int = 0) -> bytes:
-        """Encodes the query's record for its consistency level."""
-        return join_query(
-            self.slot, epoch, self.primitive, self.partition, self.type, self.op, self.read, bound,
-            self.args, self.body,
-        )  # fmt: skip
-
     def __repr__(self) -> str:
         return f"<call {self.kind} of {self.type}.{self.op}, group {self.group}, {self.sequence}>"
 
 
-class CallQueue:
-    """A FIFO queue. Cancelled calls are skipped, and removed before they outnumber the others."""
+class QueryEncoder:
+    """Encodes queries. Those that follow one another in a group mostly have the same header."""
 
-    __slots__ = ("_calls", "_dead")
+    __slots__ = ("_fields", "_header", "_primitive")
+
+    def __init__(self) -> None:
+        self._header = b""
+        self._primitive: PrimitiveId | None = None
+        self._fields = (0, 0, 0, 0, 0, 0, 0, 0)
+        """All else that ``_header`` was made of."""
+
+    def encode(self, call: Call, epoch: int, bound: int = 0) -> bytes:
+        """The record of a query, for its consistency level."""
+        slot, size = call.slot, len(call.args)
+        fields = (slot, epoch, call.partition, call.type, call.op, call.read, bound, size)
+        if call.primitive is not self._primitive or fields != self._fields:
+            self._header = query_header(
+                slot, epoch, call.primitive, call.partition, call.type, call.op, call.read, bound, size
+            )
+            self._primitive, self._fields = call.primitive, fields
+        record = self._header + call.args
+        return record + call.body if call.body else record
+
+
+class CallQueue:
+    """A FIFO queue. Cancelled calls are skipped, and removed before they outnumber the others.
+
+    It has two lists, because compiled code works on lists directly, and calls a deque through Python."""
+
+    __slots__ = ("_back", "_dead", "_front")
 
     def __init__(self, calls: Iterable[Call] = ()) -> None:
-        self._calls: deque[Call] = deque()
+        self._front: list[Call] = []
+        """The first calls, the very first one at the end."""
+        self._back: list[Call] = []
+        """The others, in their order."""
         self._dead = 0
         for call in calls:
             self.push(call)
 
     def __len__(self) -> int:
-        return len(self._calls) - self._dead
+        return len(self._front) + len(self._back) - self._dead
 
     def __iter__(self) -> Iterator[Call]:
-        return (call for call in self._calls if not call.is_cancelled)
+        return iter(self._alive())
+
+    def _alive(self) -> list[Call]:
+        return [call for call in self._front[::-1] + self._back if not call.is_cancelled]
 
     def push(self, call: Call) -> None:
         """Appends a call."""
         call.queue = self
-        self._calls.append(call)
+        self._back.append(call)
 
     def push_front(self, call: Call) -> None:
         """Puts a call in front of all others."""
         call.queue = self
-        self._calls.appendleft(call)
+        self._front.append(call)
 
     def first(self) -> Call | None:
         """Returns the first call and leaves it in the queue."""
-        calls = self._calls
-        while calls and calls[0].is_cancelled:
-            calls.popleft()
+        while True:
+            if not self._front:
+                if not self._back:
+                    return None
+                self._front, self._back = self._back, self._front
+                self._front.reverse()
+            call = self._front[-1]
+            if not call.is_cancelled:
+                return call
+            self._front.pop()
             self._dead -= 1
-        return calls[0] if calls else None
 
     def pop(self) -> Call | None:
         """Removes and returns the first call; None if the queue is empty."""
-        calls = self._calls
-        while calls:
-            call = calls.popleft()
-            if not call.is_cancelled:
-                call.queue = None
-                return call
-            self._dead -= 1
-        return None
+        call = self.first()
+        if call is not None:
+            self._front.pop()
+            call.queue = None
+        return call
 
     def drain(self) -> list[Call]:
         """Removes and returns all calls."""
-        calls = list(self)
+        calls = self._alive()
         for call in calls:
             call.queue = None
-        self._calls.clear()
-        self._dead = 0
+        self._front, self._back, self._dead = [], [], 0
         return calls
 
     def cancel(self, call: Call) -> None:
@@ -323,9 +349,8 @@ class CallQueue:
         call.is_cancelled = True
         call.queue = None
         self._dead += 1
-        if self._dead > _DEAD_MIN and 2 * self._dead > len(self._calls):
-            self._calls = deque(self)
-            self._dead = 0
+        if self._dead > _DEAD_MIN and self._dead > len(self):
+            self._front, self._back, self._dead = [], self._alive(), 0
 
 
 class QueryQueue(CallQueue):
@@ -356,7 +381,8 @@ class QueryQueue(CallQueue):
 
     def settle(self, call: Call) -> None:
         """The query was answered or cancelled."""
-        self._asked.pop(call, None)
+        if call in self._asked:
+            del self._asked[call]
 
     def take_slots(self, slots: frozenset[int]) -> list[Call]:
         """Removes and returns the queries of these slots."""

@@ -56,29 +56,37 @@ class Outgoing:
 
     def add(self, group: GroupId, call: Call, record: bytes) -> bool:
         """Sends a call's request. Returns whether there is room for another one."""
-        return self.add_batch(group, [call], record)
+        request = self._begin(group, record, 1)
+        self._track(call, request, request)
+        call.batch_size = 1
+        return self._link.inflight_bytes < self._connections.settings.link_bytes_max
 
     def add_batch(self, group: GroupId, calls: list[Call], record: bytes) -> bool:
         """Sends one request for several calls. Each call gets an id, and the request carries the first.
         Returns whether there is room for another one."""
-        connections, link = self._connections, self._link
-        settings = connections.settings
-        taken = len(record) + REQUEST_OVERHEAD_BYTES
-        if self._size + taken > SHARED_FRAME_BYTES_MAX or self._size > settings.frame_bytes:
-            self.cut()
-        first = request = connections.next_request
-        for call in calls:
-            link.track(call, request)
-            request += 1
-            if call.trace is not None:
-                self._announce(first, call.trace)
-        connections.next_request = request
+        first = self._begin(group, record, len(calls))
+        for at, call in enumerate(calls):
+            self._track(call, first + at, first)
         calls[0].batch_size = len(calls)
-        parts = self._parts
-        parts.append(request_head(first, group, record))
-        parts.append(record)
+        return self._link.inflight_bytes < self._connections.settings.link_bytes_max
+
+    def _begin(self, group: GroupId, record: bytes, calls: int) -> int:
+        """Adds a request for so many calls, and returns its id."""
+        connections = self._connections
+        taken = len(record) + REQUEST_OVERHEAD_BYTES
+        if self._size + taken > SHARED_FRAME_BYTES_MAX or self._size > connections.settings.frame_bytes:
+            self.cut()
+        request = connections.next_request
+        connections.next_request = request + calls
+        self._parts.append(request_head(request, group, record))
+        self._parts.append(record)
         self._size += taken
-        return link.inflight_bytes < settings.link_bytes_max
+        return request
+
+    def _track(self, call: Call, request: int, first: int) -> None:
+        self._link.track(call, request)
+        if call.trace is not None:
+            self._announce(first, call.trace)
 
     def _announce(self, request: int, trace: Trace) -> None:
         context = trace.sent(self._link.address)
@@ -129,19 +137,25 @@ class Connections:
 
     def take(self) -> tuple[list[tuple[int, bytes]], list[int], list[tuple[int, str]]]:
         """Returns what the driver has to send, close and dial now."""
+        close, self._close = self._close, []
+        dial, self._dial = self._dial, []
+        return self.take_frames(), close, dial
+
+    def take_frames(self) -> list[tuple[int, bytes]]:
+        """Returns only what it has to send."""
         if self._outgoing:
             for outgoing in self._outgoing.values():
                 outgoing.cut()
             self._outgoing.clear()
         out = self._out
+        if not out:
+            return []
         frames = [
             (connection, parts[0] if len(parts) == 1 else b"".join(parts))
             for connection, parts in out.items()
         ]
         out.clear()
-        close, self._close = self._close, []
-        dial, self._dial = self._dial, []
-        return frames, close, dial
+        return frames
 
     # --- Sending ------------------------------------------------------------------------------------
 

@@ -14,7 +14,7 @@ from typing import Final
 from quorate.primitives.ids import GROUP_SLOT, GroupId
 from quorate.primitives.position import REVISION_GAP
 from quorate.primitives.records import Answer
-from quorate.router.session.calls import Call, CallKind, CallQueue, QueryQueue, SessionContext
+from quorate.router.session.calls import Call, CallKind, CallQueue, QueryEncoder, QueryQueue, SessionContext
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.pipelines import Pipeline
@@ -40,6 +40,7 @@ class GroupSession(Pace):
     __slots__ = (
         "_beyond",
         "_context",
+        "_encoder",
         "_refusals",
         "_refused",
         "_refused_queries",
@@ -66,6 +67,7 @@ class GroupSession(Pace):
         self.moved_in: Final[dict[int, Registration]] = {}
         """The registrations that came with slots, by slot."""
         self.queries: Final = QueryQueue()
+        self._encoder: Final = QueryEncoder()
         self.seen = 0
         """The highest revision of the group that this client has seen."""
         self.seen_of_all = 0
@@ -203,7 +205,8 @@ class GroupSession(Pace):
             return False
         while (query := self.queries.take()) is not None:
             self.sent(now_ms, query)
-            if not outgoing.add(self.group, query, query.query_record(self._context.epoch(query.slot))):
+            record = self._encoder.encode(query, self._context.epoch(query.slot))
+            if not outgoing.add(self.group, query, record):
                 return False
         for moved in self.moved_in.values() if self.moved_in else ():
             if not moved.has_work:

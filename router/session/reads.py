@@ -15,7 +15,7 @@ from xxhash import xxh3_64_intdigest
 from quorate.primitives.errors import Code
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.primitives.records import U32, Answer, Read
-from quorate.router.session.calls import Call, CallQueue, SessionContext, error_of
+from quorate.router.session.calls import Call, CallQueue, QueryEncoder, SessionContext, error_of
 from quorate.router.session.connections import Connections, Outgoing
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.routes import NodeLink
@@ -30,7 +30,7 @@ REFUSALS: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.U
 class GroupReads:
     """The follower reads of one group."""
 
-    __slots__ = ("_epoch", "asked", "group", "session", "waiting")
+    __slots__ = ("_context", "_encoder", "asked", "group", "session", "waiting")
 
     def __init__(self, session: GroupSession, context: SessionContext) -> None:
         self.session: Final = session
@@ -38,7 +38,8 @@ class GroupReads:
         self.waiting: Final = CallQueue()
         self.asked: dict[Call, int] = {}
         """Queries sent and not answered, in order, with the time of sending."""
-        self._epoch: Final = context.epoch
+        self._context: Final = context
+        self._encoder: Final = QueryEncoder()
 
     @property
     def is_idle(self) -> bool:
@@ -51,7 +52,8 @@ class GroupReads:
             call.min_revision = max(seen, call.bound) if call.read == Read.CAUSAL else seen
             bound = call.bound if call.read == Read.STALE else call.min_revision
             self.asked[call] = now_ms
-            if not outgoing.add(self.group, call, call.query_record(self._epoch(call.slot), bound)):
+            record = self._encoder.encode(call, self._context.epoch(call.slot), bound)
+            if not outgoing.add(self.group, call, record):
                 return False
         return True
 

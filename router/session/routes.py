@@ -99,8 +99,9 @@ class NodeLink:
 
     def answered(self, request: int) -> Call | None:
         """Returns the call that waits for this request's answer; None if it no longer waits."""
-        call = self.requests.pop(request, None)
+        call = self.requests.get(request)
         if call is not None:
+            del self.requests[request]
             self.inflight_bytes -= call.size
             self.prompt -= not call.deferred
             call.link = None

@@ -579,8 +579,8 @@ class Engine:
             )
         elif self._ticks.is_sleeping and not _are_idle(now_ms, active.values()):
             self._ticks.end_sleep()
-        at_ms = min(self._ticks.wake_ms, self._flushes.due_ms, self.moves.due_ms)
-        wait_ms = max(0, at_ms - now_ms)
+        at_ms = min(self._ticks.wake_ms, self._flushes.due_ms)  # Compiled, min() is quick only for two.
+        wait_ms = max(0, min(at_ms, self.moves.due_ms) - now_ms)
         hash_ms = self._hash_turns.wake_in_ms(now_ms)
         if hash_ms is not None:
             wait_ms = min(wait_ms, hash_ms)

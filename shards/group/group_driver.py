@@ -272,7 +272,8 @@ class GroupDriver:
 
     def _note_timed(self, entries: Sequence[Entry]) -> None:
         """Remembers the last of these entries that carries a log time."""
-        for entry in reversed(entries):
+        for at in range(len(entries) - 1, -1, -1):
+            entry = entries[at]
             if entry.kind == EntryKind.NORMAL:
                 self._last_timed = entry.term, entry.index
                 return

@@ -187,8 +187,14 @@ class Proposals:
                     break
                 size += len(data)
                 count += 1
-            taken = queue[:count]
-            datas, records, origins = zip(*taken, strict=True)
+            datas: list[bytes] = []
+            records: list[Record] = []
+            origins: list[Origin] = []
+            for at in range(count):
+                data, record, origin = queue[at]
+                datas.append(data)
+                records.append(record)
+                origins.append(origin)
             index = replica.propose(encode_entry(log_time_ms, datas, level))
             if index is None:  # Too much is uncommitted: the records stay in the queue.
                 if not self._dated:

@@ -9,14 +9,16 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from quorate.raftgroup.types import Entry, EntryKind, Term
+from quorate.primitives.binary import u32_at, u64_at
+from quorate.raftgroup.types import Entry, EntryKind, Index, Term
 from quorate.shards.messages.checksum import crc32c
 from quorate.shards.ports.store import StoreDamaged
 
 _CRC_BYTES: Final = 4
 _HEAD: Final = struct.Struct(">QQB")
-_WHOLE: Final = struct.Struct(">IQQB")
-RECORD_OVERHEAD_BYTES: Final = _WHOLE.size
+_INDEX_AT: Final = 12
+_KIND_AT: Final = 20
+RECORD_OVERHEAD_BYTES: Final = _CRC_BYTES + _HEAD.size
 """Size of a record without the entry's data."""
 
 _KIND_MAX: Final = EntryKind.MEMBERSHIP
@@ -36,10 +38,8 @@ def decode_record(record: bytes) -> Entry:
     or its kind is unknown."""
     if len(record) < RECORD_OVERHEAD_BYTES:
         raise StoreDamaged(f"a log record is too short: {len(record)} bytes")
-    crc: int
-    kind: int
-    crc, term, index, kind = _WHOLE.unpack_from(record)
-    if crc32c(record[_CRC_BYTES:]) != crc:
+    term, index, kind = record_term(record), Index(u64_at(record, _INDEX_AT)), record[_KIND_AT]
+    if crc32c(record[_CRC_BYTES:]) != u32_at(record, 0):
         raise StoreDamaged(f"the log record of term {term}, index {index} fails its checksum")
     if kind > _KIND_MAX:
         raise StoreDamaged(f"the log record of term {term}, index {index} has the unknown kind {kind}")
@@ -48,4 +48,4 @@ def decode_record(record: bytes) -> Entry:
 
 def record_term(record: bytes) -> Term:
     """A record's term. The caller has verified the checksum."""
-    return Term(_WHOLE.unpack_from(record)[1])
+    return Term(u64_at(record, _CRC_BYTES))

@@ -7,10 +7,10 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.limits import KEEPALIVE_LEASES_MAX, SHARED_FRAME_BYTES_MAX
+from quorate.primitives.limits import KEEPALIVE_LEASES_MAX
 from quorate.primitives.records import count_answers
 from quorate.raftgroup.types import Message, MessageKind
-from quorate.router.frames import ANSWER_OVERHEAD_BYTES, FrameKind, encode_answers, encode_control
+from quorate.router.frames import AnswerWriter, FrameKind, encode_control
 from quorate.shards.messages.wire import (
     BEATS,
     SectionKind,
@@ -75,7 +75,7 @@ class Outbox:
         """Sends effects before the end of the round; None: everything waits until then."""
         self.effects = Effects()
         self._beats: dict[NodeId, list[bytes]] = {}
-        self._answers: dict[int, list[tuple[int, bytes]]] = {}
+        self._answers: dict[int, AnswerWriter] = {}
         self._answer_count = 0
         """How many answers ``_answers`` has."""
         self._last_group = GroupId(0)
@@ -90,7 +90,7 @@ class Outbox:
     def answer(self, origin: Origin, answer: bytes) -> None:
         """Sends an answer to where the request came from: a client's connection here or on another node, or a
         part of this node. Node 0 stands for no receiver."""
-        node, connection, request = origin
+        node, connection, request = origin.node, origin.connection, origin.request
         if node != self._node:
             if node:
                 self.peer(node, Priority.LOG, encode_answer_section(connection, request, answer))
@@ -99,8 +99,8 @@ class Outbox:
         else:
             answers = self._answers.get(connection)
             if answers is None:
-                answers = self._answers[connection] = []
-            answers.append((request, answer))
+                answers = self._answers[connection] = AnswerWriter()
+            answers.add(request, answer)
             code: int = answer[0]
             if code < Code.BATCH:
                 self._answer_count += 1
@@ -165,7 +165,8 @@ class Outbox:
     def expect_answers(self, groups: int) -> None:
         """Announces how many groups are about to send answers. The more there are, the more answers are
         collected before any are sent early: small parts would make clients send small parts in return."""
-        self._early_min = self._answers_early * max(1, min(groups, EARLY_GROUPS), groups // EARLY_GROUPS)
+        parts = max(min(groups, EARLY_GROUPS), groups // EARLY_GROUPS)
+        self._early_min = self._answers_early * max(1, parts)
 
     def answer_early(self) -> None:
         """Sends the answers collected so far if they are many, so that their clients can go on while the
@@ -177,10 +178,7 @@ class Outbox:
     def _take_answers(self) -> dict[int, list[bytes]]:
         """Returns the frames with all answers so far, by connection, and starts a new collection."""
         answers, self._answers, self._answer_count = self._answers, {}, 0
-        return {
-            connection: [encode_answers(part) for part in _split(given)]
-            for connection, given in answers.items()
-        }
+        return {connection: given.frames() for connection, given in answers.items()}
 
     def take_peers(self) -> dict[NodeId, list[tuple[int, bytes]]]:
         """Returns the messages for peers so far, except confirmations of keepalives, and starts a new
@@ -222,16 +220,3 @@ class Outbox:
                     payload = connection.to_bytes(8, "big", signed=True) + frame
                     self.peer(node, Priority.CONTROL, section(SectionKind.KEEPALIVE_REPLY, payload))
         self._keepalives = {}
-
-
-def _split(answers: list[tuple[int, bytes]]) -> list[list[tuple[int, bytes]]]:
-    """Splits answers so that each frame stays within the client's limit."""
-    parts: list[list[tuple[int, bytes]]] = [[]]
-    size = 0
-    for request, answer in answers:
-        size += len(answer) + ANSWER_OVERHEAD_BYTES
-        if size > SHARED_FRAME_BYTES_MAX and parts[-1]:
-            parts.append([])
-            size = len(answer) + ANSWER_OVERHEAD_BYTES
-        parts[-1].append((request, answer))
-    return parts

@@ -14,11 +14,12 @@ import struct
 from collections.abc import Iterator
 from typing import Final
 
+from quorate.primitives.binary import u32_at, u64_at
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.ids import GroupId
 from quorate.primitives.limits import PEER_FRAME_BYTES_MAX
-from quorate.primitives.records import ANSWER_HEADER, u32_at
-from quorate.raftgroup.types import Entry, Index, Message, MessageKind, ReplicaId
+from quorate.primitives.records import ANSWER_HEADER
+from quorate.raftgroup.types import Entry, Index, Message, MessageKind, ReplicaId, Term
 from quorate.router.frames import encode_frame
 from quorate.shards.messages.log_record import decode_record, encode_record
 from quorate.shards.ports.store import StoreDamaged
@@ -84,6 +85,11 @@ class SectionKind:
 SECTION_HEADER: Final = struct.Struct(">BI")
 SECTION_HEADER_BYTES: Final = 5
 _RAFT: Final = struct.Struct(">IBB9QI")
+_KIND_AT: Final = 4
+_FLAGS_AT: Final = 5
+_INDEX_AT: Final = 30
+_COUNT_AT: Final = 78
+"""Offsets in it. The count is that of the entries."""
 _RAFT_SECTION: Final = struct.Struct(">BI" + "IBB9QI")
 _RECEIVER_AT: Final = struct.calcsize(">BI" + "IBBQ")
 RAFT_BYTES: Final = _RAFT.size
@@ -140,12 +146,12 @@ def encode_raft(group: GroupId, message: Message) -> bytes:
     entries = message.entries
     if not entries:
         return _RAFT_SECTION.pack(
-            SectionKind.RAFT, _RAFT.size, group, message.kind, message.reject, message.sender,
+            SectionKind.RAFT, RAFT_BYTES, group, message.kind, message.reject, message.sender,
             message.receiver, message.term, message.index, message.log_term, message.commit, message.hint,
             message.context, message.clock, 0,
         )  # fmt: skip
     parts = [b""]
-    size = _RAFT.size
+    size = RAFT_BYTES
     for entry in entries:
         record = entry.record or encode_record(entry)
         parts.append(len(record).to_bytes(4, "big"))
@@ -186,26 +192,28 @@ def raft_at(data: bytes, at: int, end: int) -> tuple[GroupId, Message]:
     """Like :func:`decode_raft`, for the payload ``data[at:end]``."""
     if end - at < RAFT_BYTES:
         raise ProtocolError(f"a Raft message of {end - at} bytes is too short")
-    group: GroupId
-    kind: int
-    flags: int
-    index: Index
-    count: int
-    (group, kind, flags, sender, receiver, term, index, log_term, commit, hint, context, clock,
-     count) = _RAFT.unpack_from(data, at)  # fmt: skip
+    kind, flags, count = data[at + _KIND_AT], data[at + _FLAGS_AT], u32_at(data, at + _COUNT_AT)
     if not _FIRST_KIND <= kind <= _LAST_KIND or flags > 1:
         raise ProtocolError(f"a Raft message of unknown kind {kind}, flags {flags}")
     if count:
         if kind != MessageKind.APPEND:
             raise ProtocolError(f"entries in a Raft message of kind {kind}")
-        entries = _entries(data, at + RAFT_BYTES, end, index, count)
+        entries = _entries(data, at + RAFT_BYTES, end, u64_at(data, at + _INDEX_AT), count)
     elif end - at == RAFT_BYTES:
         entries = _NO_ENTRIES
     else:
         raise ProtocolError("extra bytes after a Raft message")
-    return group, Message(
-        kind, sender, receiver, term, index, log_term, commit, entries, flags == 1, hint, context, clock
-    )
+    return GroupId(u32_at(data, at)), _message_at(data, at, entries)
+
+
+def _message_at(data: bytes, at: int, entries: tuple[Entry, ...]) -> Message:
+    """Decodes a message that was checked. The offsets are those of ``_RAFT``."""
+    return Message(
+        data[at + _KIND_AT], ReplicaId(u64_at(data, at + 6)), ReplicaId(u64_at(data, at + 14)),
+        Term(u64_at(data, at + 22)), Index(u64_at(data, at + _INDEX_AT)), Term(u64_at(data, at + 38)),
+        Index(u64_at(data, at + 46)), entries, data[at + _FLAGS_AT] == 1, Index(u64_at(data, at + 54)),
+        u64_at(data, at + 62), u64_at(data, at + 70),
+    )  # fmt: skip
 
 
 def encode_beat(group: GroupId, message: Message) -> bytes:
@@ -219,16 +227,15 @@ def encode_beat(group: GroupId, message: Message) -> bytes:
 def decode_beats(payload: bytes) -> Iterator[tuple[GroupId, Message]]:
     """Groups and messages in the payload of a HEARTBEATS section. Raises :class:`ProtocolError` at a
     malformed one, after yielding those before it."""
-    if len(payload) % _RAFT.size:
+    if len(payload) % RAFT_BYTES:
         raise ProtocolError(f"a HEARTBEATS section of {len(payload)} bytes is cut off")
-    for (group, kind, flags, sender, receiver, term, index, log_term, commit, hint, context, clock,
-         count) in _RAFT.iter_unpack(payload):  # fmt: skip
-        if kind not in BEATS or flags > 1 or count:
+    at = 0
+    while at < len(payload):
+        kind, flags = payload[at + _KIND_AT], payload[at + _FLAGS_AT]
+        if kind not in BEATS or flags > 1 or u32_at(payload, at + _COUNT_AT):
             raise ProtocolError(f"a message of kind {kind}, flags {flags}, in a HEARTBEATS section")
-        yield group, Message(
-            kind, sender, receiver, term, index, log_term, commit, _NO_ENTRIES, flags == 1, hint, context,
-            clock,
-        )  # fmt: skip
+        yield GroupId(u32_at(payload, at)), _message_at(payload, at, _NO_ENTRIES)
+        at += RAFT_BYTES
 
 
 def _entries(data: bytes, at: int, end: int, previous: int, count: int) -> tuple[Entry, ...]:

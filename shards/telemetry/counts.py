@@ -10,6 +10,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
+from quorate.primitives.binary import u32_at
 from quorate.primitives.errors import Code
 from quorate.primitives.ids import GroupId
 from quorate.primitives.records import (
@@ -20,7 +21,6 @@ from quorate.primitives.records import (
     Query,
     Register,
     Type,
-    u32_at,
 )
 from quorate.shards.ports.effects import TracedCall
 from quorate.shards.ports.requests import Origin, ProposedEntry
