@@ -22,6 +22,7 @@ from quorate.router.client.driver import (
     CONNECT_SECONDS,
     DIAL_SECONDS,
     LEAVE_SECONDS,
+    QUERIES_A_PART,
     SLEEP_MS_MAX,
     ClientDriver,
     Sleeper,
@@ -108,10 +109,14 @@ class AsyncioDriver(ClientDriver):
         return self.pass_ms or self.pass_time()
 
     async def outcome(self, call: Call) -> Answer | None:
+        self._unsent += 1
+        if self._unsent >= QUERIES_A_PART:
+            self._guarded(self._send_part)
         if call.done or self._closed is not None:
             return await self._settled(call)
         future = self._waiting[call] = self._loop.create_future()
-        self.wake()
+        if not self._is_due:
+            self.wake()
         try:
             await future
         except asyncio.CancelledError:

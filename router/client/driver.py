@@ -3,6 +3,7 @@
 A call parks its task and wakes it once, with the outcome. No task is started for a call, and
 :meth:`ClientDriver.follow` does without one. The pump sends the
 requests of all calls that were made in the same pass of the event loop, in one frame for each connection.
+Only very many queries leave in parts.
 
 :class:`ClientDriver` has all that does not depend on the event loop. ``trio_driver`` and ``asyncio_driver``
 have the rest.
@@ -49,6 +50,9 @@ WITHDRAW_ALL_SECONDS: Final = 0.5
 SLEEP_MS_MAX: Final = 1000
 """The pump checks the clock at least this often while there are leases, because the event loop's clock may
 stop while the computer sleeps."""
+QUERIES_A_PART: Final = 128
+"""When so many queries were made in one pass of the event loop, they leave before its end. Otherwise client
+and node take turns, and each is idle while the other works. Commands wait: a part would cost a sync."""
 _CLOCK: Final = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 CLOSED: Final = "the client is closed: its block has ended"
 FORKED: Final = (
@@ -115,6 +119,8 @@ class ClientDriver(ABC):
         self.clock: Final = clock
         self.pass_ms = 0
         """The time of the present pass of the event loop if :meth:`pass_time` was called in it, else 0."""
+        self._unsent = 0
+        """Calls that tasks began to wait for since requests were last sent."""
         self.feeds: set[StateFeed] = set()
         self.soon: Soon | None = None
         """Given if the client is served in its own process, by a task that can also do the pump's work. Only
@@ -182,6 +188,18 @@ class ClientDriver(ABC):
         self.wake()
         now_ms = self.pass_ms = self.clock()
         return now_ms
+
+    def _send_part(self) -> None:
+        """Call this when ``_unsent`` has reached ``QUERIES_A_PART``."""
+        self._unsent = 0
+        if not self.core.has_new_commands:
+            self._send(self.core.send_early(self.clock()))
+
+    def _send(self, frames: list[tuple[int, bytes]]) -> None:
+        for connection, data in frames:
+            link = self._links.get(connection)
+            if link is not None:
+                link.send(data)
 
     def _misplaced(self, text: str) -> Exception:
         """The error for a call from another place. A closed client says that first."""
@@ -258,20 +276,18 @@ class ClientDriver(ABC):
 
     def _poll(self) -> int:
         """Polls the core and carries out what it returns. Returns the time of the next poll."""
-        self.pass_ms = 0
+        self.pass_ms = self._unsent = 0
         out = self.core.poll(self.clock())
-        links = self._links
-        for connection, data in out.frames:
-            link = links.get(connection)
-            if link is not None:
-                link.send(data)
+        self._send(out.frames)
         taken, finish = self._waiting.pop, self._finish
         for call in out.finished:
             waiting = taken(call, None)
-            if call.token is not None and waiting is not None:
-                waiting(call)
-            elif waiting is not None:
+            if waiting is None:
+                continue
+            if call.token is None:
                 finish(waiting, call)
+            else:
+                waiting(call)
         for watch in out.watches:
             watch.token.wake()
         if self.core.denied is not None:

@@ -18,6 +18,7 @@ from quorate.router.certificates import Credentials
 from quorate.router.client.driver import (
     CONNECT_SECONDS,
     DIAL_SECONDS,
+    QUERIES_A_PART,
     SLEEP_MS_MAX,
     ClientDriver,
     Sleeper,
@@ -122,6 +123,9 @@ class TrioDriver(ClientDriver):
     async def outcome(self, call: Call) -> Answer | None:
         """Cancels the call at once if the task is cancelled. Otherwise a lock could be granted before the
         task runs again, and nothing would release it."""
+        self._unsent += 1
+        if self._unsent >= QUERIES_A_PART:
+            self._send_part()
         if call.done or self._closed is not None:
             return await self._settled(call)
         self._waiting[call] = _current_task()

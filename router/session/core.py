@@ -246,6 +246,11 @@ class SessionCore:
         """Whether any node is connected."""
         return bool(self._routes.nodes)
 
+    @property
+    def has_new_commands(self) -> bool:
+        """Whether a command was started since the last poll."""
+        return self._dispatcher.has_new_commands
+
     def lease(self, group: int) -> LeaseClock | None:
         """The lease of the client's own registration with a group."""
         found = self.groups.get(GroupId(group))
@@ -499,6 +504,7 @@ class SessionCore:
     def poll(self, now_ms: int) -> Output:
         """Returns everything that the driver has to do now."""
         connections, watches = self._connections, self.watches
+        self._dispatcher.has_new_commands = False
         if now_ms >= connections.wake_ms:
             if now_ms >= connections.wake_ms + self.settings.pause_ms:
                 self._reset_timeouts(now_ms)
@@ -521,6 +527,15 @@ class SessionCore:
         for watch in woken:
             watch.has_news = False
         return Output(frames, close, dial, finished, lost, woken, connections.wake_ms)
+
+    def send_early(self, now_ms: int) -> list[tuple[int, bytes]]:
+        """Returns frames with the calls that were started since the last poll, like ``Output.frames``. All
+        else waits for the next poll, and so do the calls if a timer is due."""
+        if self._closing or now_ms >= self._connections.wake_ms:
+            return []
+        self._dispatcher.route(now_ms, self._reads.send(now_ms))
+        self._flush(now_ms)
+        return self._connections.take_frames()
 
     def _settle(self, now_ms: int) -> None:
         self._dispatcher.settle(now_ms)

@@ -11,7 +11,7 @@ from quorate.primitives.ids import GROUP_SLOT, GroupId
 from quorate.primitives.limits import ARGUMENT_BYTES_MAX
 from quorate.primitives.position import Position
 from quorate.primitives.reference import Reference
-from quorate.router.session.calls import Call, SessionContext
+from quorate.router.session.calls import Call, CallKind, SessionContext
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.names import NameResolver
 from quorate.router.session.reads import ReplicaReads
@@ -29,6 +29,7 @@ class Dispatcher:
         "dirty",
         "finished",
         "groups",
+        "has_new_commands",
         "resolved",
         "resolver",
     )  # fmt: skip
@@ -44,6 +45,8 @@ class Dispatcher:
         """Users' calls that have an outcome."""
         self.resolved: list[Call] = []
         """Calls of watches that have an outcome."""
+        self.has_new_commands = False
+        """Whether a command was started since the core cleared this."""
         self._calls = 0
         self._bytes = 0
         self._inherited: Final[dict[int, tuple[int, int]]] = {}
@@ -72,6 +75,8 @@ class Dispatcher:
     def start(self, now_ms: int, call: Call) -> Call:
         """Counts a call, resolves its name and routes it."""
         self.count(call)
+        if call.kind == CallKind.COMMAND:
+            self.has_new_commands = True
         self.route(now_ms, self.resolver.submit(call))
         return call
 

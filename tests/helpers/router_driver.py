@@ -41,6 +41,7 @@ class Driver:
             token=token, identity=identity,
         )  # fmt: skip
         self.delay_ms = delay_ms
+        self._sends_early = seed % 2 == 1
         self.unreachable: set[int] = set()
         """Nodes that cannot be dialed."""
         self.deaf: set[int] = set()
@@ -104,6 +105,8 @@ class Driver:
 
     def poll(self) -> None:
         while True:
+            for connection, data in self.core.send_early(self.now_ms) if self._sends_early else ():
+                self._send(connection, data)
             out = self.core.poll(self.now_ms)
             self._wake_ms = out.wake_ms
             for connection, data in out.frames:
