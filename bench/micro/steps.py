@@ -16,6 +16,7 @@ from quorate.bench.world.disk import Disk, SimStore
 from quorate.primitives import counter_machine, lock_machine
 from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.counter import Counter
+from quorate.primitives.entries import HEADER as ENTRY_HEADER
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
@@ -336,7 +337,7 @@ def _flushed(count: int) -> Sample:
 
 class FakeNode:
     """A node as a client sees it, on a link in memory. It leads all groups, and answers every command at
-    once without applying it."""
+    once without applying it. Every query finds the same entry."""
 
     is_lost = False
     queued_bytes = 0
@@ -344,6 +345,7 @@ class FakeNode:
     def __init__(self) -> None:
         self._protocol = Connection(Role.NODE)
         self._revision = 10
+        self._entry = encode_answer(Code.OK, 10, bytes(ENTRY_HEADER.size) + encode_value(VALUE))
         self._said: list[bytes] = []
         self._receiver: trio.lowlevel.Task | None = None
         node = NodeInfo(NodeId(1), "n1", ADDRESS, ADDRESS, bytes(16))
@@ -383,6 +385,8 @@ class FakeNode:
             (count,) = _COUNT.unpack_from(record, COMMAND_HEADER.size - _COUNT.size)
             first, self._revision = self._revision + 1, self._revision + count
             return encode_batch_ok(count, first)
+        if record[0] == Kind.QUERY:
+            return self._entry
         self._revision += 1
         if record[0] == Kind.COMMAND and record[_TYPE_AT] == Type.CATALOG:
             return encode_answer(Code.OK, self._revision, _FOUND.pack(self._revision, Map.TYPE, 16))
@@ -419,15 +423,15 @@ class FakeNode:
         """Does nothing."""
 
 
-def _called(callers: int) -> Callable[[int], Sample]:
-    """Calls of a client with so many callers, answered by :class:`FakeNode`."""
+def _called(callers: int, *, reads: bool = False) -> Callable[[int], Sample]:
+    """Puts or gets of a client with so many callers, answered by :class:`FakeNode`."""
 
     async def dial(address: str) -> FakeNode:
         return FakeNode()
 
-    async def caller(put: Callable[..., Any], at: int, count: int) -> None:
+    async def caller(method: Callable[..., Any], at: int, count: int) -> None:
         for n in range(at, count, callers):
-            await put(f"key{n % KEYS:06}", VALUE)
+            await method(f"key{n % KEYS:06}", VALUE)
 
     async def calls(count: int) -> None:
         async with attach([ADDRESS], dial, name="micro") as client:
@@ -435,7 +439,7 @@ def _called(callers: int) -> Callable[[int], Sample]:
             await entries.put("first", VALUE)
             async with trio.open_nursery() as nursery:
                 for at in range(callers):
-                    nursery.start_soon(caller, entries.put, at, count)
+                    nursery.start_soon(caller, entries.get if reads else entries.put, at, count)
 
     return lambda count: Sample(lambda: trio.run(calls, count), count)
 
@@ -560,7 +564,9 @@ STEPS: Final[Mapping[str, Callable[[int], Sample]]] = {
     "rounds of a node alone, batches of 16": _rounds(16, joined=True),
     "rounds of a node alone, 1 read a frame": _reads(1),
     "rounds of a node alone, 16 reads a frame": _reads(16),
+    "call of a client, 1 caller": _called(1),
     "call of a client, 16 callers": _called(16),
     "call of a client, 256 callers": _called(256),
+    "read of a client, 256 callers": _called(256, reads=True),
 }
 """Functions that prepare a step for a number of commands."""

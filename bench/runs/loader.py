@@ -7,8 +7,11 @@ line.
 
 from __future__ import annotations
 
+import argparse
+import asyncio
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
+from importlib import import_module
 from typing import Final
 
 import anyio
@@ -39,6 +42,8 @@ SCENARIOS: Final = {
     "election": scenarios.hand_over, "fanout": scenarios.fan_out, "recovery": scenarios.recover,
 }  # fmt: skip
 WORKLOADS: Final = (*CALLS, *SCENARIOS)
+LOOPS: Final = ("trio", "asyncio", "uvloop")
+"""Event loops for the client. The scenarios need the first."""
 EMBEDDED: Final = "embedded:"
 """A target that begins with this names the directory of a node to run in this process."""
 MORE_SECONDS: Final = 120.0
@@ -66,9 +71,21 @@ def _client(target: str, groups: int) -> AbstractAsyncContextManager[Client]:
 
 def main() -> None:
     """Runs the command line."""
-    arguments = LoaderArguments.parse(MODULE, "Load a running Quorate cluster.", WORKLOADS)
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--loop", choices=LOOPS, default="trio")
+    own, others = parser.parse_known_args()
+    about = f"Load a running Quorate cluster. --loop chooses the client's event loop: {', '.join(LOOPS)}."
+    arguments = LoaderArguments.parse(MODULE, about, WORKLOADS if own.loop == "trio" else CALLS, others)
     settle_process()
-    conclude(arguments.shape.workload, lambda: trio.run(measure, arguments, print_begun), (QuorateError,))
+    conclude(arguments.shape.workload, lambda: _run(own.loop, arguments), (QuorateError, ModuleNotFoundError))
+
+
+def _run(loop: str, arguments: LoaderArguments) -> Load:
+    if loop == "trio":
+        return trio.run(measure, arguments, print_begun)
+    factory = import_module("uvloop").new_event_loop if loop == "uvloop" else None
+    with asyncio.Runner(loop_factory=factory) as runner:
+        return runner.run(measure(arguments, print_begun))
 
 
 if __name__ == "__main__":

@@ -215,11 +215,11 @@ class QuorateSubject(_Quorate):
 
     def __init__(
         self, name: str, title: str, nodes: int | None = None, *, tls: bool = False,
-        reads_metrics: bool = False, note: str = "",
+        reads_metrics: bool = False, note: str = "", workloads: Iterable[str] = loader.WORKLOADS,
     ) -> None:  # fmt: skip
         """``nodes``: a fixed number of nodes. ``tls``: all connections are encrypted. ``reads_metrics``: the
         metrics of the first node are read all the time."""
-        super().__init__(name, title, loader.WORKLOADS, note)
+        super().__init__(name, title, workloads, note)
         self._nodes: Final = nodes
         self._tls: Final = tls
         self._reads_metrics: Final = reads_metrics
@@ -236,6 +236,22 @@ class QuorateSubject(_Quorate):
             cluster.stop()
             raise
         return cluster
+
+
+class LoopSubject(QuorateSubject):
+    """The same cluster, with a client on another event loop than trio."""
+
+    def __init__(self, loop: str) -> None:
+        super().__init__(f"quorate-{loop}", f"Quorate, client on {loop}", workloads=loader.CALLS)
+        self._loop: Final = loop
+
+    def missing(self) -> str | None:
+        """What to install first, or None."""
+        return None if find_spec(self._loop) else f"{self._loop} is missing: pip install {self._loop}"
+
+    def load(self, cluster: Cluster, shape: Shape, seconds: float, warm_up: float) -> list[str]:
+        """The command line of the load."""
+        return [*super().load(cluster, shape, seconds, warm_up), "--loop", self._loop]
 
 
 @dataclass(frozen=True, slots=True)
@@ -277,5 +293,7 @@ QUORATE_METRICS: Final = QuorateSubject(
     "quorate-metrics", "Quorate, metrics read", reads_metrics=True,
     note="the metrics of the first node are read each second",
 )  # fmt: skip
+QUORATE_ASYNCIO: Final = LoopSubject("asyncio")
+QUORATE_UVLOOP: Final = LoopSubject("uvloop")
 QUORATE_ONE: Final = QuorateSubject("quorate-one", "Quorate, one node", nodes=1)
 QUORATE_EMBEDDED: Final = EmbeddedSubject()

@@ -8,17 +8,22 @@ from quorate.bench.peers.catalog import SUBJECTS as PEERS
 from quorate.bench.peers.etcd_on_quorate import QUORATE_ETCD
 from quorate.bench.runs.quorate_subject import (
     QUORATE,
+    QUORATE_ASYNCIO,
     QUORATE_EMBEDDED,
     QUORATE_METRICS,
     QUORATE_ONE,
     QUORATE_TLS,
+    QUORATE_UVLOOP,
 )
 from quorate.bench.runs.subjects import Subject
 
 _OWN: Final[tuple[Subject, ...]] = (
-    QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ETCD, QUORATE_ONE, QUORATE_EMBEDDED,
+    QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
+    QUORATE_EMBEDDED,
 )  # fmt: skip
 SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS)}
-_SPECIAL: Final = QUORATE_TLS.name, QUORATE_METRICS.name, QUORATE_ETCD.name
+_SPECIAL: Final = tuple(
+    subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)
+)
 USUAL: Final = tuple(name for name in SUBJECTS if name not in _SPECIAL)
 """Those that are measured unless others are named."""
