@@ -1,4 +1,4 @@
-"""Checks of the settings that users give to the schedulers and to Django."""
+"""Checks of the settings that users give to the result backend, the schedulers and Django."""
 
 from __future__ import annotations
 

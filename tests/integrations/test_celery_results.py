@@ -156,7 +156,7 @@ def test_a_failure_that_is_too_large_is_stored_as_one_that_names_the_remedy(app:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"visibility_timeout": 5}, "no option 'visibility_timeout': remove it, or use one of call_timeout"),
+        ({"visibility_timeout": 5}, "no option 'visibility_timeout'; choose from map, "),
         ({"call_timeout": "5"}, "'call_timeout' is '5': give seconds"),
         ({"store_timeout": 0}, "'store_timeout' is 0: give seconds"),
         ({"watches": 0}, "'watches' is 0: give an int from 1"),

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any, Final
 
-from quorate.ops.integrations.clients import CLIENT_OPTIONS
+from quorate.ops.integrations.settings import check_options
 
 WATCHES_MAX: Final = 4096
 """A node serves this many watches for one connection."""
@@ -44,8 +44,5 @@ class Options:
 def read_options(settings: Mapping[str, Any]) -> Options:
     """Returns the backend's own options. Raises ValueError for an unknown name or an invalid value."""
     own = [field.name for field in fields(Options)]
-    for name in settings:
-        if name not in (*own, *CLIENT_OPTIONS):
-            known = ", ".join(sorted((*own, *CLIENT_OPTIONS)))
-            raise ValueError(f"there is no option {name!r}: remove it, or use one of {known}")
+    check_options("result_backend_transport_options", settings, own)
     return Options(**{name: settings[name] for name in own if name in settings})
