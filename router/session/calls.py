@@ -258,23 +258,25 @@ class Call:
 class QueryEncoder:
     """Encodes queries. Those that follow one another in a group mostly have the same header."""
 
-    __slots__ = ("_fields", "_header", "_primitive")
+    __slots__ = ("_fields", "_header")
 
     def __init__(self) -> None:
         self._header = b""
-        self._primitive: PrimitiveId | None = None
-        self._fields = (0, 0, 0, 0, 0, 0, 0, 0)
-        """All else that ``_header`` was made of."""
+        self._fields = (-1, 0, 0, 0, 0, 0, 0, 0, 0, 0)
+        """What ``_header`` was made of."""
 
     def encode(self, call: Call, epoch: int, bound: int = 0) -> bytes:
         """The record of a query, for its consistency level."""
-        slot, size = call.slot, len(call.args)
-        fields = (slot, epoch, call.partition, call.type, call.op, call.read, bound, size)
-        if call.primitive is not self._primitive or fields != self._fields:
+        slot, primitive, partition, size = call.slot, call.primitive, call.partition, len(call.args)
+        fields = (
+            slot, epoch, primitive.slot, primitive.revision, partition, call.type, call.op, call.read, bound,
+            size,
+        )  # fmt: skip
+        if fields != self._fields:
             self._header = query_header(
-                slot, epoch, call.primitive, call.partition, call.type, call.op, call.read, bound, size
+                slot, epoch, primitive, partition, call.type, call.op, call.read, bound, size
             )
-            self._primitive, self._fields = call.primitive, fields
+            self._fields = fields
         record = self._header + call.args
         return record + call.body if call.body else record
 

@@ -81,7 +81,7 @@ def test_a_query_keeps_every_field(query):
 
 @given(st.lists(st.tuples(st.integers(0, 9), st.integers(0, 2)), max_size=40))
 def test_a_query_never_gets_the_header_of_the_one_before_it_if_a_field_differs(changes):
-    encoder, fields, primitives = QueryEncoder(), [0] * 10, [PrimitiveId(1, n) for n in range(3)]
+    encoder, fields, primitives = QueryEncoder(), [0] * 10, [PrimitiveId(n // 2, n % 2) for n in range(3)]
     for at, value in changes:
         fields[at] = value
         slot, epoch, primitive, partition, type_, op, read, bound, key_bytes, body_bytes = fields
