@@ -15,6 +15,8 @@ from io import BytesIO
 from pathlib import Path
 from typing import Final
 
+from tests.helpers.archives import unpack
+
 ROOT: Final = Path(__file__).resolve().parents[2]
 ARCHIVES: Final = ROOT / "tests" / "fixtures" / "releases"
 LEVELS: Final = {"a58100e": 1, "90a6625": 2, "7963c63": 4, "b80184d": 5}
@@ -27,8 +29,7 @@ PACKAGES: Final = ("quorate", "ops", "shards", "router", "raftgroup", "primitive
 def take_former_release(directory: Path, release: str = RELEASES[0]) -> Path:
     """Puts the packages of a release into ``directory``, and returns it for PYTHONPATH."""
     directory.mkdir(exist_ok=True)
-    with tarfile.open(ARCHIVES / f"{release}.tar.xz") as archive:
-        archive.extractall(directory, filter="data")
+    unpack(ARCHIVES / f"{release}.tar.xz", directory)
     program = directory / "quorate" / "__main__.py"
     if not program.exists():  # Otherwise `python -m quorate` would find today's.
         program.write_text("from ops.main import main\n\nmain()\n")

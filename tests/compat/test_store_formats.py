@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -17,6 +16,7 @@ from tests.compat import (
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
+from tests.helpers.archives import unpack
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 
@@ -25,8 +25,7 @@ FIXTURES = Path(__file__).parents[1] / "fixtures"
 async def test_a_store_of_each_format_opens_with_every_value_and_all_that_is_held(
     tmp_path: Path, number: int
 ) -> None:
-    with tarfile.open(FIXTURES / f"store_format_{number}.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(FIXTURES / f"store_format_{number}.tar.xz", tmp_path)
     with trio.fail_after(30):
         async with quorate.embedded(tmp_path / "data") as client:
             assert await read(client) == WRITTEN
@@ -48,8 +47,7 @@ async def test_a_store_of_each_format_opens_with_every_value_and_all_that_is_hel
 
 
 async def test_a_store_of_level_3_opens_with_all_types_that_it_added(tmp_path: Path) -> None:
-    with tarfile.open(FIXTURES / "store_level_3.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(FIXTURES / "store_level_3.tar.xz", tmp_path)
     with trio.fail_after(30):
         async with quorate.embedded(tmp_path / "data", machines=types_of_level_3.MACHINES) as client:
             assert await types_of_level_3.read(client) == types_of_level_3.WRITTEN
@@ -57,16 +55,14 @@ async def test_a_store_of_level_3_opens_with_all_types_that_it_added(tmp_path: P
 
 
 async def test_a_store_of_level_4_opens_with_users_roles_tokens_and_quotas(tmp_path: Path) -> None:
-    with tarfile.open(FIXTURES / "store_level_4.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(FIXTURES / "store_level_4.tar.xz", tmp_path)
     with trio.fail_after(30):
         async with quorate.embedded(tmp_path / "data") as client:
             assert await rights_of_level_4.read(client) == rights_of_level_4.WRITTEN
 
 
 async def test_a_store_of_level_5_opens_with_what_deleted_primitives_left(tmp_path: Path) -> None:
-    with tarfile.open(FIXTURES / "store_level_5.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(FIXTURES / "store_level_5.tar.xz", tmp_path)
     with trio.fail_after(30):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_5.check(client)
@@ -74,16 +70,14 @@ async def test_a_store_of_level_5_opens_with_what_deleted_primitives_left(tmp_pa
 
 
 async def test_a_store_of_level_6_opens_with_all_revisions_of_etcds_clients(tmp_path: Path) -> None:
-    with tarfile.open(FIXTURES / "store_level_6.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(FIXTURES / "store_level_6.tar.xz", tmp_path)
     with trio.fail_after(30):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_6.check(client)
 
 
 async def test_a_store_of_level_7_opens_with_limits_members_and_transactions(tmp_path: Path) -> None:
-    with tarfile.open(FIXTURES / "store_level_7.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(FIXTURES / "store_level_7.tar.xz", tmp_path)
     with trio.fail_after(30):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_7.check(client)

@@ -10,7 +10,6 @@ import os
 import site
 import subprocess
 import sys
-import tarfile
 import tempfile
 import venv
 from collections import Counter
@@ -22,6 +21,7 @@ from xml.etree import ElementTree
 
 from quorate.testing import Cluster, cluster
 from tests.etcd.installing import INSTALLED
+from tests.helpers.archives import unpack
 
 _PIP = ("-m", "pip", "--quiet", "--disable-pip-version-check")
 
@@ -113,8 +113,7 @@ def _download(folder: Path, package: str) -> Path:
 
 def _unpack(archive: Path, folder: Path, files: Mapping[str, str]) -> Path:
     """Returns the root of the distribution, with ``files`` added."""
-    with tarfile.open(archive) as packed:
-        packed.extractall(folder, filter="data")
+    unpack(archive, folder)
     (source,) = folder.iterdir()
     for name, text in files.items():
         with (source / name).open("a") as file:
