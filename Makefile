@@ -101,6 +101,8 @@ install-dev: $(VENV)/.installed-dev
 
 $(BIN)/python:
 	@test -n "$(PYTHON)" || { echo "make: no Python 3.11 or newer among: $(CANDIDATES)" >&2; exit 1; }
+	@$(PYTHON) -I shards/process/interpreter.py || echo "make: this Python lacks optimizations or headers;" \
+		"docs/get-started.md says which one is faster"
 	$(PYTHON) -m venv $(VENV)
 
 $(VENV)/.installed: requirements/install.lock pyproject.toml | $(BIN)/python

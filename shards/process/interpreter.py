@@ -39,7 +39,7 @@ def optimization_of(settings: Mapping[str, object], schemes: Sequence[str]) -> s
         return OPTIMIZED
     if settings.get("CONFIG_ARGS") is None:
         return UNKNOWN
-    options = [word.strip("'\"") for word in str(settings["CONFIG_ARGS"]).split()]
+    options = str(settings["CONFIG_ARGS"]).replace("'", " ").split()  # conda-forge's have only quotes.
     if "--enable-optimizations" in options or "--enable-optimizations=yes" in options:
         return OPTIMIZED
     flags = f"{settings.get('PY_CORE_CFLAGS')} {settings.get('PY_CFLAGS_NODIST')}"

@@ -21,6 +21,7 @@ USUAL = ("posix_prefix", "venv")
     [
         ({"CONFIG_ARGS": "'--prefix=/opt/python' '--enable-shared'"}, USUAL, "not optimized"),
         ({"CONFIG_ARGS": "'--enable-optimizations' '--with-lto'"}, USUAL, "optimized"),
+        ({"CONFIG_ARGS": "'--with-lto''--enable-optimizations''-oldincludedir=/usr'"}, USUAL, "optimized"),
         ({"CONFIG_ARGS": "'--enable-optimizations=yes'"}, USUAL, "optimized"),
         ({"CONFIG_ARGS": "'--enable-optimizations=no'"}, USUAL, "not optimized"),
         ({"CONFIG_ARGS": "'--with-lto'"}, USUAL, "not optimized"),
