@@ -113,13 +113,14 @@ COMMAND_HEADER: Final = struct.Struct(">B16sQHIQQHQHBBHH")
 _COMMAND_HEAD: Final = struct.Struct(COMMAND_HEADER.format[:8])
 """The part that a session's commands in a slot share: kind, session, number, slot and epoch."""
 _COMMAND_REST: Final = struct.Struct(f">{COMMAND_HEADER.format[8:]}")
-_COMMAND_BYTES: Final = COMMAND_HEADER.size
-_TYPE_AT: Final = 59
+COMMAND_HEADER_BYTES: Final = COMMAND_HEADER.size
+TYPE_AT: Final = 59
+"""The offset of the type in a command or a batch. The operation follows."""
 _EXCEPTION_COUNT_AT: Final = 61
 _LAST_FIELD_AT: Final = 63
-"""Offsets in it. The last field is the length of a command's arguments, or a batch's number of commands."""
+"""More offsets. The last field is the length of a command's arguments, or a batch's number of commands."""
 QUERY_HEADER: Final = struct.Struct(">BHIHQHBBBQH")
-_QUERY_BYTES: Final = QUERY_HEADER.size
+QUERY_HEADER_BYTES: Final = QUERY_HEADER.size
 _READ_AT: Final = struct.calcsize(">BHIHQHBB")
 """The offset of a query's read level."""
 REGISTER_RECORD: Final = struct.Struct(">B16sII")
@@ -574,8 +575,8 @@ def decode_batch(data: bytes) -> CommandBatch:
     count = u16_at(data, _LAST_FIELD_AT)
     if not 0 < count <= BATCH_COMMANDS_MAX:
         raise BadRecord(f"not a batch: a batch of {count} commands; 1 to {BATCH_COMMANDS_MAX} are taken")
-    if data[_TYPE_AT] <= Type.SYSTEM:
-        raise BadRecord(f"not a batch: a batch for type {data[_TYPE_AT]}, whose commands come one by one")
+    if data[TYPE_AT] <= Type.SYSTEM:
+        raise BadRecord(f"not a batch: a batch for type {data[TYPE_AT]}, whose commands come one by one")
     lengths_at = sizes_at + 2 * count
     at = end = lengths_at + 4 * count
     if at > len(data):
@@ -605,8 +606,8 @@ def decode_batch(data: bytes) -> CommandBatch:
 
 def _arguments_at(data: bytes, what: str) -> int:
     """Where the header and the exceptions of a command or a batch end. Raises :class:`BadRecord`."""
-    if len(data) >= _COMMAND_BYTES:
-        at = _COMMAND_BYTES + 8 * u16_at(data, _EXCEPTION_COUNT_AT)
+    if len(data) >= COMMAND_HEADER_BYTES:
+        at = COMMAND_HEADER_BYTES + 8 * u16_at(data, _EXCEPTION_COUNT_AT)
         if at <= len(data):
             return at
     raise BadRecord(f"{what} cut short")
@@ -616,24 +617,25 @@ def _with_header(kind: Any, data: bytes, end: int, args: object, body: object) -
     """Makes a command or a batch. The offsets are those of ``COMMAND_HEADER``; its exceptions end at
     ``end``."""
     exceptions: tuple[int, ...] = ()
-    if end > _COMMAND_BYTES:
-        exceptions = tuple([u64_at(data, at) for at in range(_COMMAND_BYTES, end, 8)])
+    if end > COMMAND_HEADER_BYTES:
+        exceptions = tuple([u64_at(data, at) for at in range(COMMAND_HEADER_BYTES, end, 8)])
     return tuple.__new__(kind, (
         data[1:17], u64_at(data, 17), u16_at(data, 25), u32_at(data, 27), u64_at(data, 31), u64_at(data, 39),
-        _primitive_id(data[47:57]), u16_at(data, 57), data[_TYPE_AT], data[60], exceptions, args, body,
+        _primitive_id(data[47:57]), u16_at(data, 57), data[TYPE_AT], data[TYPE_AT + 1], exceptions, args,
+        body,
     ))  # fmt: skip
 
 
 def decode_query(data: bytes) -> Query:
     """Decodes a query. The offsets are those of ``QUERY_HEADER``. Raises :class:`BadRecord`."""
-    if len(data) < _QUERY_BYTES:
+    if len(data) < QUERY_HEADER_BYTES:
         raise BadRecord("a query cut short")
     args_bytes = u16_at(data, 30)
-    end = _QUERY_BYTES + args_bytes
+    end = QUERY_HEADER_BYTES + args_bytes
     try:
         if args_bytes > ARGUMENT_BYTES_MAX or end > len(data):
             raise BadRecord("arguments too large, or shorter than the header says")
-        args = unpack(data[_QUERY_BYTES:end])
+        args = unpack(data[QUERY_HEADER_BYTES:end])
     except ValueError as error:
         raise BadRecord(f"not a query: {error}") from error
     return tuple.__new__(Query, (

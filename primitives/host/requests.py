@@ -5,7 +5,6 @@ Operations on sessions and on names are described here, since no single type has
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -27,7 +26,7 @@ from quorate.primitives.operations import (
     shown,
 )
 from quorate.primitives.records import (
-    COMMAND_HEADER,
+    TYPE_AT,
     U64,
     Command,
     CommandBatch,
@@ -174,8 +173,6 @@ def _lies_together(args: list[Any]) -> bool:
     return len(args) > 1 and type(args[1]) is str and SEPARATOR in args[1]
 
 
-_TYPE_AT: Final = COMMAND_HEADER.size - struct.calcsize(">BBHH")
-"""The offset of the type in a command or a batch. The operation follows."""
 _LATER: Final = frozenset({
     key for key, operation in _COMMANDS.items()
     if max(OPERATIONS[key >> 8].level, operation.level, operation.later_level) > 1
@@ -186,9 +183,9 @@ _LATER: Final = frozenset({
 def level_of_record(data: bytes) -> int:
     """Returns the level below which a group refuses an encoded record when it applies it. Raises
     ``BadRecord`` for what is none. Its arguments may be wrong."""
-    kind = data[0] if len(data) > _TYPE_AT + 1 else Kind.OPEN
+    kind = data[0] if len(data) > TYPE_AT + 1 else Kind.OPEN
     if kind == Kind.COMMAND or kind == Kind.BATCH:
-        if data[_TYPE_AT] << 8 | data[_TYPE_AT + 1] not in _LATER:
+        if data[TYPE_AT] << 8 | data[TYPE_AT + 1] not in _LATER:
             return 1
     elif kind != Kind.OPEN:
         return 1

@@ -20,8 +20,8 @@ from quorate.primitives.operations import Operation, Refused
 from quorate.primitives.own_machine import MachineMachine
 from quorate.primitives.records import (
     ANSWER_HEADER,
-    COMMAND_HEADER,
-    QUERY_HEADER,
+    COMMAND_HEADER_BYTES,
+    QUERY_HEADER_BYTES,
     BadRecord,
     Command,
     CommandBatch,
@@ -37,8 +37,6 @@ from quorate.shards.system.state import LEVEL
 
 MACHINE_TYPE: Final[int] = MachineMachine.TYPE
 """Each command is compared with it, and looking up the class would take longer."""
-_COMMAND_BYTES: Final = COMMAND_HEADER.size
-_QUERY_BYTES: Final = QUERY_HEADER.size
 _ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
 """Offset of the value in the answer to a query for an entry."""
 _SIZES_BYTES: Final = 6
@@ -108,7 +106,7 @@ def check_command(data: bytes, request: Command, table: PartitionTable) -> None:
     """Raises :class:`Refused` unless the command, encoded as ``data``, may be logged."""
     operation = command(request.type, request.op)
     args, body = request.args, request.body
-    size = _COMMAND_BYTES + 8 * len(request.exceptions) + len(body)
+    size = COMMAND_HEADER_BYTES + 8 * len(request.exceptions) + len(body)
     try:
         if size + operation.measure(args, body) != len(data):
             raise _not_shortest()
@@ -181,7 +179,7 @@ def check_batch(data: bytes, request: CommandBatch, table: PartitionTable) -> No
                 raise refusal  # Its code is the answer to each of the commands.
             if any(takes):
                 raise Refused(Code.BAD_REQUEST, "some of its commands need space, and there is none")
-    size = _COMMAND_BYTES + 8 * len(request.exceptions) + _SIZES_BYTES * count
+    size = COMMAND_HEADER_BYTES + 8 * len(request.exceptions) + _SIZES_BYTES * count
     at = 0
     try:
         if len(data) > SHARED_FRAME_BYTES_MAX:
@@ -210,7 +208,7 @@ def check_query(data: bytes, request: Query, table: PartitionTable) -> None:
     operation = query(request.type, request.op)
     args, body = request.args, request.body
     try:
-        if _QUERY_BYTES + len(body) + operation.measure(args, body) != len(data):
+        if QUERY_HEADER_BYTES + len(body) + operation.measure(args, body) != len(data):
             raise _not_shortest()
         if request.type == Type.CATALOG and request.op == CatalogOp.LOOKUP:
             _check_slot(request.slot, args, table.salt)
