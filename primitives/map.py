@@ -170,8 +170,7 @@ class Map(KeyedHandle):
         answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
         if answer is None or answer.code != Code.OK:
             return default
-        value = read_value(answer.result[_HEADER_BYTES:])
-        return self._readable(key, value) if type(value) is Unreadable else value
+        return self._readable(key, value_of_row(answer.result))
 
     def _readable(self, key: Key, value: Value) -> Value:
         if isinstance(value, Unreadable):

@@ -192,8 +192,7 @@ class ClientDriver(ABC):
     def _send_part(self) -> None:
         """Call this when ``_unsent`` has reached ``QUERIES_A_PART``."""
         self._unsent = 0
-        if not self.core.has_new_commands:
-            self._send(self.core.send_early(self.clock()))
+        self._send(self.core.send_early(self.clock()))
 
     def _send(self, frames: list[tuple[int, bytes]]) -> None:
         for connection, data in frames:

@@ -246,11 +246,6 @@ class SessionCore:
         """Whether any node is connected."""
         return bool(self._routes.nodes)
 
-    @property
-    def has_new_commands(self) -> bool:
-        """Whether a command was started since the last poll."""
-        return self._dispatcher.has_new_commands
-
     def lease(self, group: int) -> LeaseClock | None:
         """The lease of the client's own registration with a group."""
         found = self.groups.get(GroupId(group))
@@ -529,9 +524,9 @@ class SessionCore:
         return Output(frames, close, dial, finished, lost, woken, connections.wake_ms)
 
     def send_early(self, now_ms: int) -> list[tuple[int, bytes]]:
-        """Returns frames with the calls that were started since the last poll, like ``Output.frames``. All
-        else waits for the next poll, and so do the calls if a timer is due."""
-        if self._closing or now_ms >= self._connections.wake_ms:
+        """Returns frames with the queries that were started since the last poll, like ``Output.frames``.
+        They wait for the next poll if a command was started, too, or a timer is due."""
+        if self._dispatcher.has_new_commands or self._closing or now_ms >= self._connections.wake_ms:
             return []
         self._dispatcher.route(now_ms, self._reads.send(now_ms))
         self._flush(now_ms)
