@@ -224,10 +224,11 @@ async def test_every_address_of_a_host_gets_its_turn() -> None:
 
 async def test_an_address_that_refuses_does_not_keep_a_client_from_the_others() -> None:
     trio.socket.set_custom_hostname_resolver(Names("127.0.0.1", "127.0.0.2"))
-    [listener] = await trio.open_tcp_listeners(0, host="127.0.0.2")
-    async with listener:
-        port = listener.socket.getsockname()[1]
-        async with await open_stream("db.test", port, 2) as stream:
+    with socket.socket() as refusing:  # It holds the port, so that no other test listens there.
+        refusing.bind(("127.0.0.1", 0))
+        port = refusing.getsockname()[1]
+        [listener] = await trio.open_tcp_listeners(port, host="127.0.0.2")
+        async with listener, await open_stream("db.test", port, 2) as stream:
             assert stream.socket.getpeername() == ("127.0.0.2", port)
 
 
