@@ -383,7 +383,7 @@ class QueryQueue(CallQueue):
 
     def settle(self, call: Call) -> None:
         """The query was answered or cancelled."""
-        if call in self._asked:
+        if call in self._asked:  # Compiled code calls pop() through Python.
             del self._asked[call]
 
     def take_slots(self, slots: frozenset[int]) -> list[Call]:

@@ -99,7 +99,7 @@ class NodeLink:
 
     def answered(self, request: int) -> Call | None:
         """Returns the call that waits for this request's answer; None if it no longer waits."""
-        call = self.requests.get(request)
+        call = self.requests.get(request)  # Compiled code calls pop() through Python.
         if call is not None:
             del self.requests[request]
             self.inflight_bytes -= call.size

@@ -272,7 +272,7 @@ class GroupDriver:
 
     def _note_timed(self, entries: Sequence[Entry]) -> None:
         """Remembers the last of these entries that carries a log time."""
-        for at in range(len(entries) - 1, -1, -1):
+        for at in range(len(entries) - 1, -1, -1):  # Compiled code calls reversed() through Python.
             entry = entries[at]
             if entry.kind == EntryKind.NORMAL:
                 self._last_timed = entry.term, entry.index

@@ -90,7 +90,7 @@ class Outbox:
     def answer(self, origin: Origin, answer: bytes) -> None:
         """Sends an answer to where the request came from: a client's connection here or on another node, or a
         part of this node. Node 0 stands for no receiver."""
-        node, connection, request = origin.node, origin.connection, origin.request
+        node, connection, request = origin
         if node != self._node:
             if node:
                 self.peer(node, Priority.LOG, encode_answer_section(connection, request, answer))
@@ -165,7 +165,7 @@ class Outbox:
     def expect_answers(self, groups: int) -> None:
         """Announces how many groups are about to send answers. The more there are, the more answers are
         collected before any are sent early: small parts would make clients send small parts in return."""
-        parts = max(min(groups, EARLY_GROUPS), groups // EARLY_GROUPS)
+        parts = max(min(groups, EARLY_GROUPS), groups // EARLY_GROUPS)  # Compiled, max() is quick for two.
         self._early_min = self._answers_early * max(1, parts)
 
     def answer_early(self) -> None:

@@ -19,10 +19,10 @@ NOT_OPTIMIZED: Final = "not optimized"
 UNKNOWN: Final = "unknown"
 REMEDY: Final = (
     "it needs 10 to 20 % more processor time than one built with --enable-optimizations: use the Python of "
-    "your distribution, of conda-forge or of uv"
+    "your distribution or of conda-forge"
 )
 _PROFILE_OPTIONS: Final = ("-fprofile-use", "-fprofile-instr-use")
-"""How gcc and clang are told to use a profile."""
+"""The options with which gcc and clang optimize by a profile."""
 
 
 def optimization() -> str:

@@ -52,8 +52,7 @@ def python(folder: Path, name: str, *, is_optimized: bool) -> Path:
 def chosen(tmp_path: Path, *folders: Path, arguments: tuple[str, ...] = ()) -> str:
     """The Python with which ``make`` would create a virtual environment, if the PATH had only these."""
     make = shutil.which("make")
-    if make is None:
-        pytest.skip("there is no make")
+    assert make is not None, "the tests need make"
     done = subprocess.run(
         [make, "--dry-run", f"VENV={tmp_path}/venv", "SOURCES=", *arguments, f"{tmp_path}/venv/bin/python"],
         env={"PATH": os.pathsep.join(map(str, folders))}, cwd=ROOT, check=True,
