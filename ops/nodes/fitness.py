@@ -42,9 +42,9 @@ FILES_RESERVED: Final = 1024
 """Open files that a node keeps for its tables and peers."""
 CLIENTS_WEAK: Final = 10_000
 MEMORY_WEAK: Final = 512 << 20
-"""A node with millions of entries needs 250 MB, and the system needs some to cache tables."""
+"""A node with millions of entries needs 300 MB, and the system needs some to cache tables."""
 MEMORY_UNFIT: Final = 128 << 20
-"""An idle node needs 70 MB."""
+"""An idle node needs 80 MB."""
 LOG_BYTES: Final = 256 << 20
 """A leader keeps up to this much of a group's log for a follower that lags."""
 SPACE_UNFIT: Final = 1 << 30
@@ -151,7 +151,7 @@ def _findings(it: Computer, groups: int) -> Iterator[Finding]:
     yield _built(it.python_build)
     yield _judged(
         "memory", "unknown" if it.memory == math.inf else _size(it.memory), -it.memory, -MEMORY_WEAK,
-        -MEMORY_UNFIT, "a node with much data needs 250 MB, and the system some to cache its tables",
+        -MEMORY_UNFIT, "a node with much data needs 300 MB, and the system some to cache its tables",
     )  # fmt: skip
     yield _judged(
         "clock rate", f"off by {100 * it.drift:.3f} %", it.drift, DRIFT_UNFIT, DRIFT_UNFIT,
