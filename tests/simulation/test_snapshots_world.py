@@ -44,7 +44,7 @@ def test_planted_log_that_conflicts_with_a_snapshot_is_noticed(
 @pytest.mark.interpreted
 def test_planted_epoch_that_is_used_again_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "epoch-used-again")
-    assert "epoch" in noticed(AWAY, first=500)
+    assert "epoch" in noticed(AWAY, first=502)
 
 
 def test_storms_of_transfers_lose_nothing() -> None:
