@@ -3,7 +3,7 @@
 #   make dev                          three nodes on loopback with 16 groups
 #   make dev ARGS="--nodes 1"         with other options of `quorate dev`
 #   make test                         all tests, most of them on the compiled wheel if there is a C compiler;
-#                                     takes 15 to 25 minutes on two processors
+#                                     takes 15 to 30 minutes on two processors
 #   make test ARGS="tests/unit -x"    with other arguments to pytest, on the sources
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
@@ -52,7 +52,7 @@ dev: install
 	@$(BIN)/quorate dev $(or $(ARGS),--groups 16)
 
 tell-time:
-	@echo 'make: all tests take 15 to 25 minutes on two processors; ARGS="tests/unit" runs a part'
+	@echo 'make: all tests take 15 to 30 minutes on two processors; ARGS="tests/unit" runs a part'
 
 # `install-test` prepares `test`, and may run with --jobs.
 # Without ARGS, everything runs as users have it: on the compiled wheel. Only what the wheel cannot run is left to the
