@@ -28,6 +28,7 @@ from quorate.primitives.queue import Queue
 from quorate.primitives.queue_machine import Op as QueueOp
 from quorate.primitives.records import (
     COMMAND_HEADER,
+    TYPE_AT,
     Answer,
     Command,
     CommandBatch,
@@ -83,8 +84,6 @@ ADDRESS: Final = "127.0.0.1:1"
 GROUPS: Final = 16
 SYSTEM_CLOCK: Final = SystemClock()
 
-_TYPE_AT: Final = struct.calcsize(">B16sQHIQQHQH")
-"""Where the type stands in an encoded command."""
 _COUNT: Final = struct.Struct(">H")
 """The number of commands in an encoded batch."""
 _FOUND: Final = struct.Struct(">QBH")
@@ -388,7 +387,7 @@ class FakeNode:
         if record[0] == Kind.QUERY:
             return self._entry
         self._revision += 1
-        if record[0] == Kind.COMMAND and record[_TYPE_AT] == Type.CATALOG:
+        if record[0] == Kind.COMMAND and record[TYPE_AT] == Type.CATALOG:
             return encode_answer(Code.OK, self._revision, _FOUND.pack(self._revision, Map.TYPE, 16))
         return encode_answer(Code.OK, self._revision)
 
