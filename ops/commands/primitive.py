@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
 from typing import Annotated, Any, Final
 
 from quorate.ops.arguments import FILLED, Flag, Positive, PrimitiveName
@@ -101,7 +102,8 @@ async def holders(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
         description = await administer(client, "primitive-info", name)
         if description is None:
             return NOT_FOUND
-        claims = await claims_to(client, ids, description, len(description["partitions"]))
+        ask = partial(administer, client)
+        claims = await claims_to(ask, ids, description, len(description["partitions"]))
         clients = await clients_of(client, ids, {claim["session"] for claim in claims})
     nobody = {"name": None, "host": None, "user": None}
     write_rows(common.write, _HOLDERS, [

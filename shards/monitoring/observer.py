@@ -3,7 +3,7 @@ dashboard and the command line."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
@@ -137,20 +137,20 @@ async def add_names(client: Client, found: Sequence[dict[str, Any]]) -> None:
 
 
 async def claims_to(
-    client: Client, ids: SessionIds, info: Mapping[str, Any], partitions_max: int
+    ask: Callable[..., Awaitable[Any]], ids: SessionIds, info: Mapping[str, Any], partitions_max: int
 ) -> list[dict[str, Any]]:
     """Who holds a primitive, such as a lock, and who waits for it: partition by partition, those that hold
-    first. ``info``: what ``primitive-info`` tells."""
+    first. ``ask`` is a client's ``admin``, or does the same. ``info``: what ``primitive-info`` tells."""
     found: list[tuple[int, list[dict[str, Any]]]] = []
 
-    async def ask(at: int, slot: int, group: int) -> None:
-        answer = await client.admin("claims", group, slot, *info["id"], at)
+    async def ask_partition(at: int, slot: int, group: int) -> None:
+        answer = await ask("claims", group, slot, *info["id"], at)
         ids.shorten_all(answer, "session")
         found.append((at, answer))
 
     async with trio.open_nursery() as nursery:
         for one in info["partitions"][:partitions_max]:
-            nursery.start_soon(ask, one["partition"], one["slot"], one["group"])
+            nursery.start_soon(ask_partition, one["partition"], one["slot"], one["group"])
     return [claim for _, claims in sorted(found, key=lambda pair: pair[0]) for claim in claims]
 
 

@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
-from quorate.primitives.errors import OutcomeUnknown, QuorateError
+from quorate.primitives.errors import OutcomeUnknown, Overloaded, QuorateError, Unavailable
 from quorate.router.client.client import Client
 from quorate.shards.access.audit import Caller
 from quorate.shards.monitoring.dashboard.console import Console
@@ -31,6 +31,8 @@ HEADERS: Final = {
 }  # fmt: skip
 QUESTION_S: Final = 8.0
 """Below the time that the port gives to a request."""
+_RETRY_S: Final = 0.25
+"""The pause before a refused question is asked again."""
 _TYPES: Final = {
     "html": "text/html; charset=utf-8", "css": "text/css; charset=utf-8",
     "js": "text/javascript; charset=utf-8", "svg": "image/svg+xml",
@@ -136,17 +138,20 @@ class _Stream(StreamingResponse):
 
 
 async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
-    try:
-        with trio.fail_after(QUESTION_S):
-            return _json(await ask(arguments))
-    except WrongQuestion as error:
-        return _json({"error": str(error)}, 400)
-    except trio.TooSlowError:
-        return _json({"error": f"the cluster did not answer within {QUESTION_S:g} s"}, 504)
-    except OutcomeUnknown as error:
-        return _json({"error": f"{error}"}, 504)
-    except QuorateError as error:
-        return _json({"error": str(error)}, 503)
+    """Asks again while the cluster refuses without an effect, as a group does between two leaders."""
+    with trio.move_on_after(QUESTION_S) as limit:
+        while True:
+            try:
+                return _json(await ask(arguments))
+            except* (WrongQuestion, QuorateError) as errors:  # Some questions ask several groups at once.
+                error = errors.exceptions[0]
+            if isinstance(error, WrongQuestion):
+                return _json({"error": str(error)}, 400)
+            may_pass = isinstance(error, (Unavailable, Overloaded))
+            if not may_pass or trio.current_time() + 2 * _RETRY_S >= limit.deadline:
+                return _json({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)
+            await trio.sleep(_RETRY_S)
+    return _json({"error": f"the cluster did not answer within {QUESTION_S:g} s"}, 504)
 
 
 def _json(value: Any, status: int = 200) -> Response:

@@ -66,7 +66,7 @@ class Questions:
             return {"found": False}
         handle: Any = client.open(answer["type"], name, namespace=namespace)
         size = await handle.size() if hasattr(handle, "size") else None
-        claims = await claims_to(client, self._ids, answer, PARTITIONS_ASKED_MAX)
+        claims = await claims_to(client.admin, self._ids, answer, PARTITIONS_ASKED_MAX)
         return {
             "found": True, "name": answer["name"], "namespace": answer["namespace"], "type": answer["type"],
             "created": answer["created"], "deleting": answer["deleting"], "pinned": answer["pinned"],

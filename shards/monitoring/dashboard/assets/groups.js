@@ -2,9 +2,10 @@
 
 import { confirm } from "./dialogs.js";
 import { h } from "./dom.js";
-import { ask, live } from "./live.js";
+import { live } from "./live.js";
 import { nodeLabel } from "./nodes.js";
 import { Order, card, empty, facts, problem, table } from "./parts.js";
+import { Question } from "./question.js";
 import * as text from "./text.js";
 
 const SHOWN = 200;
@@ -44,23 +45,14 @@ export function groupsPage(redraw) {
   ];
 }
 
-let asked = { group: null, at: 0, answer: null, error: null };
-
-function details(number, redraw) {
-  if (asked.group !== number) asked = { group: number, at: 0, answer: null, error: null };
-  if (performance.now() - asked.at > 2000) {
-    const mine = asked;
-    mine.at = performance.now();
-    ask("group", { group: number }).then((answer) => { mine.answer = answer; mine.error = null; }, (error) => { mine.error = error.message; })
-      .then(redraw);
-  }
-  return asked;
-}
+const AGAIN_MS = 2000;
+let open = null;
 
 export function groupPage([number], redraw) {
   const group = live.groups.get(number);
   if (group === undefined) return empty(`There is no group ${text.name(number)}.`, "It may have been removed.");
-  const { answer, error } = details(number, redraw);
+  if (open?.parameters.group !== number) open = new Question("group", { group: number }, AGAIN_MS);
+  const { answer, error } = open.refresh(redraw);
   const names = new Map(live.sections.nodes.map((node) => [node.node, node.name]));
   return [
     h("div", { class: "heading" }, h("h1", {}, h("a", { class: "back", href: "#/groups" }, "Groups"), `Group ${group.group}`),

@@ -3,6 +3,7 @@
 const QUIET_MS = 6000; // The node sends news every second.
 const HIDDEN_MS = 20_000;
 const AGAIN_MS = 2000;
+const ANSWER_MS = 20_000; // The node answers or refuses a question within 8 s.
 
 export const live = {
   link: "connecting", // connecting, open, lost, full or refused
@@ -121,7 +122,7 @@ function take(news) {
 
 export async function ask(question, parameters = {}) {
   const query = new URLSearchParams(parameters);
-  return await answer(fetch(`/api/${question}?${query}`, { headers: credentials() }));
+  return await answer(fetch(`/api/${question}?${query}`, { headers: credentials(), signal: AbortSignal.timeout(ANSWER_MS) }));
 }
 
 export async function change(what, parameters) {

@@ -1,48 +1,27 @@
 // Primitives by name; for each, who holds it and who waits.
 
 import { h } from "./dom.js";
-import { ask, live } from "./live.js";
+import { live } from "./live.js";
 import { card, empty, facts, problem, state, table } from "./parts.js";
+import { Question } from "./question.js";
 import * as text from "./text.js";
 import { nodeLabel } from "./nodes.js";
 import { address, byKey, claimsOf } from "./waiting.js";
 
-const PAUSE_MS = 200;
 const AGAIN_MS = 3000;
-const search = { prefix: "", type: "", namespace: "" };
-let found = null;
-let error = null;
-let timer = 0;
-let askedAt = -Infinity;
-let latest = 0;
-
-function look(redraw, pause = 0) {
-  clearTimeout(timer);
-  askedAt = performance.now();
-  latest += 1;
-  const mine = latest;
-  timer = setTimeout(async () => {
-    try {
-      const answer = await ask("primitives", search);
-      if (mine === latest) [found, error] = [answer, null];
-    } catch (problem) {
-      if (mine === latest) error = problem.message;
-    }
-    redraw();
-  }, pause);
-}
+const listing = new Question("primitives", { prefix: "", type: "", namespace: "" }, AGAIN_MS);
 
 export function primitivesPage(redraw) {
-  if (performance.now() - askedAt > AGAIN_MS) look(redraw);
+  const { answer: found, error, parameters: search } = listing.refresh(redraw);
   const field = (name, label, props) => h("label", { class: "field" }, label, h("input", {
     type: "search", value: search[name], autocomplete: "off", spellcheck: "false", ...props,
-    oninput: (event) => { search[name] = event.target.value; look(redraw, PAUSE_MS); },
+    oninput: (event) => listing.change({ [name]: event.target.value }, redraw),
   }));
   return [
     h("h1", {}, "Primitives"),
     h("div", { class: "fields" },
       field("prefix", "Name begins with", {}),
-      h("label", { class: "field" }, "Type", h("select", { onchange: (event) => { search.type = event.target.value; look(redraw); } },
+      h("label", { class: "field" }, "Type", h("select", { onchange: (event) => listing.change({ type: event.target.value }, redraw) },
         ["", ...(found?.types ?? [])].map((type) => h("option", { key: type, value: type }, type ? type.replaceAll("_", " ") : "all")))),
       field("namespace", "Namespace", { placeholder: "default" })),
     card("Names", { note: found?.more ? `the first ${found.names.length}: type more of the name` : found ? text.plural(found.names.length, "name") : null },
@@ -56,19 +35,12 @@ export function primitivesPage(redraw) {
   ];
 }
 
-let open = { key: null };
+let open = null;
 
 export function primitivePage([namespace, name = ""], redraw) {
-  const key = JSON.stringify([namespace, name]);
-  if (open.key !== key) open = { key, at: -Infinity, details: null, error: null };
-  if (performance.now() - open.at > AGAIN_MS / 2) {
-    const mine = open;
-    mine.at = performance.now();
-    ask("primitive", { namespace, name }).then((details) => { mine.details = details; mine.error = null; }, (problem) => { mine.error = problem.message; })
-      .then(redraw);
-  }
+  if (open?.parameters.namespace !== namespace || open.parameters.name !== name) open = new Question("primitive", { namespace, name }, AGAIN_MS / 2);
   const heading = h("div", { class: "heading" }, h("h1", {}, h("a", { class: "back", href: "#/primitives" }, "Primitives"), h("bdi", {}, text.name(name))));
-  const { details } = open;
+  const details = open.refresh(redraw).answer;
   if (details === null) return [heading, open.error ? problem(open.error) : empty("Asking the group …")];
   if (!details.found) return [heading, empty("There is no primitive of this name.", "It may have been deleted, or be in another namespace.")];
   const claims = byKey(details.claims);

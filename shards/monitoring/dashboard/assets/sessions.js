@@ -2,46 +2,25 @@
 
 import { confirm } from "./dialogs.js";
 import { h } from "./dom.js";
-import { ask } from "./live.js";
 import { clientOf, learn, who } from "./names.js";
 import { card, empty, facts, problem, state, table } from "./parts.js";
+import { Question } from "./question.js";
 import * as text from "./text.js";
 import { byKey, claimsOf, primitiveLink } from "./waiting.js";
 
-const PAUSE_MS = 200;
 const AGAIN_MS = 3000;
+const learnClients = (answer) => learn(answer.clients);
+const listing = new Question("sessions", { id: "" }, AGAIN_MS, learnClients);
 let wanted = "";
-let found = null;
-let error = null;
-let askedAt = -Infinity;
-let timer = 0;
-let latest = 0;
-
-function look(redraw, pause = 0) {
-  clearTimeout(timer);
-  askedAt = performance.now();
-  latest += 1;
-  const mine = latest;
-  timer = setTimeout(async () => {
-    try {
-      const answer = await ask("sessions", { id: wanted.trim() });
-      learn(answer.clients);
-      if (mine === latest) [found, error] = [answer, null];
-    } catch (problem) {
-      if (mine === latest) error = problem.message;
-    }
-    redraw();
-  }, pause);
-}
 
 const age = (one) => `${text.duration(one.heard_ms_ago)} ago`;
 
 export function sessionsPage(redraw) {
-  if (performance.now() - askedAt > AGAIN_MS) look(redraw);
+  const { answer: found, error } = listing.refresh(redraw);
   return [
     h("div", { class: "heading" }, h("h1", {}, "Sessions"), h("input", {
       type: "search", value: wanted, placeholder: "Id begins with", "aria-label": "Find sessions by the beginning of their id",
-      spellcheck: "false", oninput: (event) => { wanted = event.target.value; look(redraw, PAUSE_MS); },
+      spellcheck: "false", oninput: (event) => { wanted = event.target.value; listing.change({ id: wanted.trim() }, redraw); },
     })),
     card("Clients with a session", { note: found?.more ? "not all: type the beginning of an id" : found ? text.plural(found.sessions.length, "session") : null },
       error ? problem(error) : found === null ? empty("Asking the groups …")
@@ -57,17 +36,11 @@ export function sessionsPage(redraw) {
   ];
 }
 
-let open = { id: null };
+let open = null;
 
 export function sessionPage([id], redraw) {
-  if (open.id !== id) open = { id, at: -Infinity, details: null, error: null };
-  if (performance.now() - open.at > AGAIN_MS / 2) {
-    const mine = open;
-    mine.at = performance.now();
-    ask("session", { id }).then((details) => { learn(details.clients); mine.details = details; mine.error = null; }, (problem) => { mine.error = problem.message; })
-      .then(redraw);
-  }
-  const { details } = open;
+  if (open?.parameters.id !== id) open = new Question("session", { id }, AGAIN_MS / 2, learnClients);
+  const details = open.refresh(redraw).answer;
   const client = clientOf(id);
   const label = text.name(client?.name || client?.user || `Session ${id.slice(0, 8)}`);
   const heading = (...more) => h("div", { class: "heading" }, h("h1", {}, h("a", { class: "back", href: "#/sessions" }, "Sessions"), h("bdi", {}, label)), more);
