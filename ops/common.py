@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any, Final, TypedDict
 
+import anyio
 import trio
 
 from quorate.ops.arguments import GLOBAL, ContextName, GivenCluster, GivenFile, GivenFileName, Seconds
@@ -89,8 +90,8 @@ class Common:
         return TIMEOUT_S if self.timeout is None else self.timeout
 
     def counts_from(self, started: float) -> float:
-        """When the time limit starts: with the command, or now that a node has answered if ``--wait`` gave
-        the cluster time to start."""
+        """When the time limit starts: with the first attempt to connect, or now that a node has answered if
+        ``--wait`` gave the cluster time to start."""
         return started if self.wait is None else trio.current_time()
 
     @property
@@ -169,6 +170,7 @@ async def connected(common: Common, *, tells: bool = True, **options: Any) -> As
     """A client without a time limit. Raises UsageError for a wrong URL. With ``tells`` it reports on standard
     error that it has lost its last node, and that it has reached one again."""
     tracing = share_of_traces()
+    anyio.current_time()  # Loads anyio's part for trio. Later, that would count as a node's time to answer.
     try:
         where = parse_url(common.address)
         connection = attach(
@@ -190,16 +192,19 @@ def _tell(outage: Outage) -> None:
         notice(str(outage))
 
 
-async def reach(client: Client, common: Common) -> None:
-    """Waits until a node answers. Raises Failure (unavailable) at once if every address refuses the
-    connection, or after the time limit; with ``--wait`` only after that time."""
+async def reach(client: Client, common: Common) -> float:
+    """Waits until a node answers. Returns the time from which the command's limit counts.
+
+    Raises Failure (unavailable) at once if every address refuses the connection, or after the time limit;
+    with ``--wait`` only after that time."""
+    started = trio.current_time()
     limit_s = common.limit_s if common.wait is None else common.wait
     has_warned = False
     with trio.move_on_after(limit_s):
         while True:
             try:
                 await client.reach()
-                return
+                return common.counts_from(started)
             except Unavailable as error:
                 if common.wait is None:
                     hint = _HINT if REFUSED in str(error) else ""
@@ -216,11 +221,10 @@ async def within_limit(common: Common, *, changes: bool) -> AsyncIterator[Client
 
     Raises Failure after the limit: "unavailable", or "unknown outcome" if the command ``changes`` something.
     """
-    started = trio.current_time()
     async with connected(common, tells=False) as client:
-        await reach(client, common)
+        started = await reach(client, common)
         try:
-            with trio.fail_at(common.counts_from(started) + common.limit_s):
+            with trio.fail_at(started + common.limit_s):
                 yield client
         except trio.TooSlowError:
             text = f"no answer within {common.limit_s:g} s"
@@ -281,7 +285,6 @@ async def waiting(common: Common) -> AsyncIterator[Client]:
     At the limit or a signal, the block is cancelled while the client still runs, so that the client withdraws
     its request. Then Failure is raised.
     """
-    started = trio.current_time()
     limit_s = math.inf if common.timeout is None else common.timeout
     scope = trio.CancelScope()
     ended: list[int] = []
@@ -290,8 +293,7 @@ async def waiting(common: Common) -> AsyncIterator[Client]:
         async with connected(common) as client:
             # Inside the client's block, so that the client can withdraw a cancelled request.
             with scope:
-                await reach(client, common)
-                scope.deadline = common.counts_from(started) + limit_s
+                scope.deadline = await reach(client, common) + limit_s
                 yield client
         nursery.cancel_scope.cancel()
     if ended:

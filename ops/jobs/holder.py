@@ -105,7 +105,6 @@ class _Run:
         self, hold: Hold, common: Common, session_timeout: float, lost_by: tuple[type[QuorateError], ...]
     ) -> int:
         """Acquires, runs the command, and releases. Returns the exit code."""
-        started = trio.current_time()
         limit_s = math.inf if common.timeout is None else common.timeout
         try:
             async with trio.open_nursery() as nursery:
@@ -113,8 +112,7 @@ class _Run:
                 async with connected(common, session_timeout=session_timeout) as client:
                     # Inside the client's block, so that the client can withdraw a cancelled request.
                     with self._scope:
-                        await reach(client, common)
-                        self._scope.deadline = common.counts_from(started) + limit_s
+                        self._scope.deadline = await reach(client, common) + limit_s
                         async with hold(client) as token:
                             if token is not None:
                                 await self._run_child(client, token)

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate.testing import Node, cluster
-from tests.helpers.devprocess import COMMAND, Run, environment, free_port, quorate
+from tests.helpers.devprocess import COMMAND, Run, environment, free_port, limit, quorate
 from tests.helpers.waiting import PAUSE_S, wait_until
 
 pytestmark = pytest.mark.cluster
@@ -210,7 +210,7 @@ def test_a_lock_that_is_held_is_not_obtained(run: Run, node: Node) -> None:
     holder.stdout.readline()
     shown = json.loads(run("lock", "show", "held", "-w", "json")[1])
     assert shown["name"] == "held"
-    for options in (("--no-wait",), ("--timeout", "500ms")):
+    for options in (("--no-wait",), limit("500ms")):
         code, out, err = run("lock", "run", "held", *options, "--", "echo", "never")
         assert (code, out, err) == (4, "", "quorate: the lock held was not obtained\n")
     holder.send_signal(signal.SIGTERM)
@@ -275,8 +275,8 @@ def test_without_a_quorum_a_write_is_code_6_and_a_read_code_5() -> None:
         for other in others:
             other.kill()
         hint = "`quorate status` shows the nodes that are up"
-        assert run_on(own, "counter", "add", "c", "--timeout", "2s")[::2] == (
+        assert run_on(own, "counter", "add", "c", *limit("2s"))[::2] == (
             6, f"quorate: no answer within 2 s; the change may or may not have taken effect; {hint}\n"
         )  # fmt: skip
-        asked = run_on(own, "counter", "get", "c", "--timeout", "2s")
+        asked = run_on(own, "counter", "get", "c", *limit("2s"))
         assert asked == (5, "", f"quorate: no answer within 2 s; {hint}\n")

@@ -14,7 +14,7 @@ import trio
 
 from quorate.router.client.client import connect
 from quorate.testing import Node
-from tests.helpers.devprocess import COMMAND, Run, environment, quorate
+from tests.helpers.devprocess import COMMAND, Run, environment, limit, quorate
 
 pytestmark = pytest.mark.cluster
 
@@ -135,7 +135,7 @@ def test_a_shell_works_off_tasks(run: Run) -> None:
     stats = run("work-queue", "stats", "shell", "-w", "jsonl")[1]
     assert '"dead": 1' in stats
     assert '"completed": 1' in stats
-    code, _, err = run("work-queue", "run", "shell", "--timeout", "2s", "--", "true")
+    code, _, err = run("work-queue", "run", "shell", *limit("2s"), "--", "true")
     assert (code, err) == (4, "quorate: the task of shell was not obtained\n")
 
 
@@ -166,7 +166,8 @@ def test_a_shell_consumes_a_log(run: Run) -> None:
     run("log", "append", "consumed", "a", "b", "c")
     assert run("log", "consume", "consumed", "me", "--count", "2") == (0, "0  a\n1  b\n", "")
     assert run("log", "consumers", "consumed", "-w", "simple")[1] == "me\t2\n"
-    assert run("log", "consume", "consumed", "me", "--timeout", "1s", "-w", "simple")[:2] == (0, "2\tc\n")
+    assert run("log", "consume", "consumed", "me", "--count", "1", "-w", "simple")[:2] == (0, "2\tc\n")
+    assert run("log", "consume", "consumed", "me", *limit("300ms"))[:2] == (0, "")
     assert run("log", "save", "consumed", "me", "0", "--back")[0] == 0
     run("log", "trim", "consumed", "1")
     code, out, err = run("log", "consume", "consumed", "me", "--count", "1")
@@ -185,7 +186,7 @@ def test_offering_to_a_full_queue_is_code_4(run: Run) -> None:
 
 
 def test_a_taker_waits_and_leaves_the_queue_at_its_limit(run: Run) -> None:
-    assert run("queue", "take", "later", "--timeout", "300ms") == (
+    assert run("queue", "take", "later", *limit("300ms")) == (
         4, "", "quorate: nothing arrived within 0.3 s\n"
     )  # fmt: skip
     run("queue", "offer", "later", "x")
@@ -243,7 +244,7 @@ def test_the_leader_runs_its_command_and_is_seen_by_others(run: Run, node: Node)
         name, term = leader.stdout.readline().split()
         seen = json.loads(run("election", "leader", "e", "-w", "jsonl")[1])
         assert (name, seen["name"], seen["term"], seen["leader"]) == ("e", "e", int(term), {"host": "h1"})
-        code, _, err = run("election", "run", "e", "--timeout", "300ms", "--", "true")
+        code, _, err = run("election", "run", "e", *limit("300ms"), "--", "true")
         assert (code, err) == (4, "quorate: the leadership of e was not obtained\n")
         leader.communicate("\n", timeout=30)
         assert leader.returncode == 0

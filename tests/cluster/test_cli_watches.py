@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from quorate.testing import Node
-from tests.helpers.devprocess import COMMAND, Run, environment
+from tests.helpers.devprocess import COMMAND, Run, environment, limit
 
 pytestmark = pytest.mark.cluster
 
@@ -88,11 +88,16 @@ def test_a_watch_prints_changes_in_order_and_continues_from_its_position(
 def test_a_watch_filters_by_key_or_prefix(run: Run) -> None:
     _, out, _ = run("map", "put", "chosen", "k", "0", "--show-position", "-w", "jsonl")
     position = json.loads(out)["position"]
-    for key in ("a/1", "b/1", "a/2"):
+    for key in ("b/2", "a/1", "b/1", "a/2"):
         run("map", "put", "chosen", key, "1")
-    watch = ("map", "watch", "chosen", "--position", position, "-w", "simple", "--timeout", "500ms")
-    assert {line.split("\t")[1] for line in run(*watch, "--prefix", "a/")[1].splitlines()} == {"a/1", "a/2"}
-    assert [line.split("\t")[1] for line in run(*watch, "--key", "b/1")[1].splitlines()] == ["b/1"]
+    watch = ("map", "watch", "chosen", "--position", position, "-w", "simple")
+
+    def changed(*options: str) -> list[str]:
+        return sorted(line.split("\t")[1] for line in run(*watch, *options)[1].splitlines())
+
+    assert changed("--prefix", "a/", "--count", "2") == ["a/1", "a/2"]
+    assert changed("--key", "b/1", "--count", "1") == ["b/1"]
+    assert changed("--prefix", "c/", *limit("500ms")) == []
     assert run(*watch, "--key", "x", "--prefix", "y")[0] == 2
     assert run(*watch, "--prefix", "7", "--key-as", "int")[0] == 2
     assert run(*watch, "--initial")[0] == 2

@@ -213,11 +213,10 @@ def test_as_process_1_it_reaps_orphans_and_ends_with_the_command(node: Node) -> 
     if subprocess.run([*isolated, "true"], capture_output=True, check=False).returncode:
         pytest.skip("needs the right to make a pid namespace")
     script = "(sleep 0 &); (setsid sleep 0 &); sleep 0.3; ps -eo stat= | grep -c Z; exit 4"
-    with job(node, "container", script, before=isolated) as one:
+    # With this grace period, waiting for an orphan that has ended would take too long for the test.
+    with job(node, "container", script, "--grace", "10m", before=isolated) as one:
         assert one.line() == "0"
-        started = time.monotonic()
         assert one.end() == (4, "", "")
-        assert time.monotonic() - started < 3
 
 
 def test_nohup_applies_to_the_command_and_to_quorate(node: Node) -> None:

@@ -36,6 +36,12 @@ def environment(**more: str) -> dict[str, str]:
     return {**inherited, "PYTHONPATH": os.pathsep.join((str(CODE), str(ROOT))), **more}
 
 
+def limit(time: str) -> tuple[str, ...]:
+    """Options for a short time limit that is meant to pass. It counts from a node's answer, so a busy
+    computer has time to connect."""
+    return "--wait", "60s", "--timeout", time
+
+
 def free_port(nodes: int) -> int:
     """The first of enough free client and peer ports for ``nodes`` nodes, below the ephemeral ports. Parallel
     test runs use different ports."""

@@ -412,16 +412,15 @@ def test_large_batches_are_written_at_the_rate_that_rocksdb_allows(opened: Opene
     rate = store.write_limit()
     assert rate
     large = rate // 50
-    rounds = 20
-    begin = time.monotonic()
+    rounds, pauses = 20, 0
     for number in range(rounds):
         batch = store.batch(store.last_round + 1)
         batch.put_state(GROUP, 1, b"%d" % number, bytes(large))
         while not store.write(batch):
             time.sleep(0.005)  # The engine waits like this before it tries again.
-            assert time.monotonic() < begin + 5, f"{number} of {rounds} got in"
-    # RocksDB's limit makes them take 0.4 s together.
-    assert time.monotonic() - begin < 2
+            pauses += 1
+            # RocksDB's limit makes them take 0.4 s together, which are 80 pauses.
+            assert pauses < 400, f"{number} of {rounds} got in"
     state.set_options({"level0_slowdown_writes_trigger": "50"})
     put(store, {b"free again": b""})
 
