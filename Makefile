@@ -41,9 +41,9 @@ UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --
 # anew.
 export PYTHONDONTWRITEBYTECODE :=
 
-# Runs test files in parallel, in the order of tests/conftest.py: the long ones first. Three more than there are
+# Runs test files in parallel, in the order of tests/conftest.py: the long ones first. Two more than there are
 # processors, since tests of real processes often wait for these.
-SIDE_BY_SIDE = --numprocesses $$(($$(getconf _NPROCESSORS_ONLN) + 3)) --dist loadfile --no-loadscope-reorder
+SIDE_BY_SIDE = --numprocesses $$(($$(getconf _NPROCESSORS_ONLN) + 2)) --dist loadfile --no-loadscope-reorder
 
 help:
 	@sed -n '3,12s/^# \{0,1\}//p' Makefile
@@ -105,7 +105,9 @@ $(BIN)/python:
 		"docs/get-started.md says which one is faster"
 	$(PYTHON) -m venv $(VENV)
 
-$(VENV)/.installed: requirements/install.lock pyproject.toml | $(BIN)/python
+# The pip that comes with Python 3.11 takes twice as long to install the rest.
+$(VENV)/.installed: requirements/pip.lock requirements/install.lock pyproject.toml | $(BIN)/python
+	$(PIP_LOCKED) -r requirements/pip.lock
 	$(PIP_LOCKED) -r requirements/install.lock
 	$(PIP_PROJECT)
 	@touch $@
@@ -159,6 +161,7 @@ install-faults: install-dev
 
 # Updates the lock files. Needs uv in the virtual environment.
 lock: | $(BIN)/python
+	echo pip | $(UV_COMPILE) $(UPGRADE) - -o requirements/pip.lock
 	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) pyproject.toml - -o requirements/install.lock
 	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) --extra dev -c requirements/install.lock pyproject.toml - \
 		-o requirements/dev.lock

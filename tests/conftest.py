@@ -24,6 +24,7 @@ for _number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
         # gets the signal, while this process goes on without it.
         signal.signal(_number, lambda *_: None)
 
+gc.set_threshold(20_000)  # With Python's own, collections take up to an eighth of the tests' time.
 
 _LONG: Final = (
     "compat/test_equal_replicas", "mutations/test_planted_bugs", "cluster/test_growth_run",
