@@ -32,7 +32,8 @@ BIN = $(VENV)/bin
 WHEEL := dist/.built$(if $(PGO),-profiled)
 # Packages come only from the lock files, and the locked setuptools builds the project.
 PIP_LOCKED = $(BIN)/python -m pip install --quiet --disable-pip-version-check --require-hashes
-PIP_PROJECT := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-index --no-deps \
+# Twice quiet, since setuptools warns of every editable installation.
+PIP_PROJECT := $(BIN)/python -m pip install --quiet --quiet --disable-pip-version-check --no-index --no-deps \
 	--no-build-isolation --editable .
 UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header \
 	--no-emit-index-url --no-annotate
