@@ -17,7 +17,7 @@ from tests.helpers.nodeprocess import Cluster, a_cluster
 
 pytestmark = pytest.mark.cluster
 EVIL = "<img src=x onerror=document.title='evil'>\u202e" + "long-" * 30
-ENTER = "\ue007"
+ENTER, BACKSPACE = "\ue007", "\ue003"
 
 
 @pytest.fixture(scope="module")
@@ -56,6 +56,18 @@ def test_the_dashboard_shows_a_cluster_and_its_failures_and_moves_leaders(
         window.wait_for("<img src=x onerror")
         assert window.run("return document.querySelectorAll('img').length") == 0
         assert window.run("return document.title") != "evil"
+
+        # Lists follow what is typed, and lead to their rows' pages.
+        for page, nothing in (("primitives", "No name matches."), ("sessions", "No session matches.")):
+            window.run("location.hash = arguments[0]", f"#/{page}")
+            window.wait(f"return document.querySelector('h1').innerText.toLowerCase() === '{page}'")
+            window.run("document.querySelector('input[type=search]').focus()")
+            window.press(*"zz")
+            window.wait_for(nothing)
+            window.press(BACKSPACE, BACKSPACE)
+            window.wait("return document.querySelector('tbody a') !== null")
+        window.run("document.querySelector('tbody a').click()")
+        window.wait_for("Holds and waits for")
 
         # A leader moves after a confirmation, by keyboard alone.
         window.run("location.hash = '#/groups/1'")

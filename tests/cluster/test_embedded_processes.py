@@ -49,13 +49,14 @@ class Writer:
         self.found = int(begun[1])
 
     def kill_after(self, seconds: float) -> list[int]:
-        """Kills the process and returns the numbers that it has printed."""
+        """Kills the process so long after its first write, and returns the numbers that it has printed."""
+        first = self.lines.readline()
         time.sleep(seconds)
         self.process.kill()
         said = [line for line in self.lines.read().splitlines(keepends=True) if line.endswith("\n")]
         self.process.wait()
         self.lines.close()
-        return [int(line) for line in said]
+        return [int(line) for line in (first, *said)]
 
 
 async def test_acknowledged_writes_survive_each_kill(tmp_path: Path) -> None:

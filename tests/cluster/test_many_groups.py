@@ -18,8 +18,9 @@ IDLE_SECONDS = 5.0
 GROUP_BYTES_MAX = 512 * 1024
 NEIGHBOURS = 40
 HAMMERERS = 64
-P99_SECONDS = 1.0
-"""Of those whose groups have little to do, beside one that is hammered, on such a computer."""
+WRITES_EACH = 10
+OUTRUN_MAX = 20
+"""How many times as many writes a caller of the hammered group may make. Its calls share log entries."""
 
 
 @pytest.fixture(scope="module")
@@ -69,15 +70,10 @@ async def test_every_group_serves(running: Cluster) -> None:
         assert leaders == {1, 2, 3}
 
 
-def p99(seconds: list[float]) -> float:
-    return sorted(seconds)[int(len(seconds) * 0.99)]
-
-
 async def test_a_hammered_group_leaves_the_others_their_share(running: Cluster) -> None:
     async with running.client() as client, running.client() as other:
         hot = client.map("hot", pinned=True)
-        neighbours = [other.counter(f"c{at}") for at in range(NEIGHBOURS)]
-        took: list[float] = []
+        is_hammered = trio.Event()
         writes = 0
 
         async def hammer(at: int) -> None:
@@ -85,34 +81,24 @@ async def test_a_hammered_group_leaves_the_others_their_share(running: Cluster) 
             while True:
                 await hot.put(at, b"x" * 512)
                 writes += 1
+                if writes > HAMMERERS:
+                    is_hammered.set()
 
         async def neighbour(counter: quorate.Counter) -> None:
-            while True:
-                began = trio.current_time()
+            for _ in range(WRITES_EACH):
                 await counter.increment()
-                took.append(trio.current_time() - began)
-                await trio.sleep(0.1)
 
-        async def measured(seconds: float) -> float:
-            took.clear()
-            await trio.sleep(seconds)
-            assert len(took) > NEIGHBOURS
-            return p99(took)
-
-        async with trio.open_nursery() as nursery:
-            for counter in neighbours:
-                nursery.start_soon(neighbour, counter)
-            await trio.sleep(1)
-            alone = await measured(3)
-            for at in range(HAMMERERS):
-                nursery.start_soon(hammer, at)
-            await trio.sleep(1)
-            writes = 0
-            beside = await measured(4)
-            nursery.cancel_scope.cancel()
-        print(
-            f"p99 of {NEIGHBOURS} groups: {1000 * alone:.0f} ms alone, "
-            f"{1000 * beside:.0f} ms beside one group with {writes / 4:,.0f} writes a second"
-        )
-        assert writes > 0
-        assert beside < P99_SECONDS
+        with trio.fail_after(120):
+            async with trio.open_nursery() as hammerers:
+                for at in range(HAMMERERS):
+                    hammerers.start_soon(hammer, at)
+                await is_hammered.wait()
+                before = writes
+                async with trio.open_nursery() as neighbours:
+                    for at in range(NEIGHBOURS):
+                        neighbours.start_soon(neighbour, other.counter(f"c{at}"))
+                hammerers.cancel_scope.cancel()
+        # With equal shares, each caller gets as many writes through as each other one.
+        each = (writes - before) / HAMMERERS
+        print(f"{each:.1f} writes of each hammerer while each neighbour made {WRITES_EACH}")
+        assert 0 < each < OUTRUN_MAX * WRITES_EACH

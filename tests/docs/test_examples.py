@@ -23,6 +23,8 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 PACKAGES = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
 BLOCK = re.compile(r"<!-- runnable -->\n```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 MARK = "@@ the command ended @@"
+PROGRESS = re.compile(r"^\d+( of \d+)? (seeds|steps|slots moved|replicas moved)(, .*)?\n", re.MULTILINE)
+"""A command that takes long, as on a busy computer, prints such a line every ten seconds."""
 
 
 class Example(NamedTuple):
@@ -88,7 +90,7 @@ def commands(text: str) -> list[tuple[str, str]]:
 def matches(shown: str, seen: str) -> bool:
     """Whether ``seen`` is what ``shown`` shows; ``...`` is any text of a line."""
     pattern = "[^\n]*".join(re.escape(part) for part in shown.split("..."))
-    return re.fullmatch(pattern, seen) is not None
+    return any(re.fullmatch(pattern, text) for text in (seen, PROGRESS.sub("", seen)))
 
 
 @pytest.mark.parametrize("example", [pytest.param(one, id=one.where) for one in EXAMPLES])
@@ -133,5 +135,6 @@ def test_links_between_pages_lead_somewhere() -> None:
 
 def test_a_wrong_output_would_be_noticed() -> None:
     assert matches('"revision": ...\n', '"revision": 7\n')
+    assert matches("done\n", "1 of 2 seeds, 249 an hour, 0 failed\ndone\n")
     assert not matches("grey\n", "blue\n")
     assert not matches("...\n", "a\nb\n")

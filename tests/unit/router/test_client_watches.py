@@ -47,7 +47,9 @@ async def test_a_watch_from_the_position_of_a_listing_misses_nothing() -> None:
                         break
                     found[event.key] = event.value
                 await users.put("more", 1)
-                assert (await events.__anext__()).key == "more"
+                while (event := await anext(events)).kind == "progress":
+                    pass  # One may come each second.
+                assert event.key == "more"
         assert found == {f"k{at}": at for at in range(100)}
 
 
