@@ -36,7 +36,7 @@ class Example:
         name, *rest = arguments
         self.process = subprocess.Popen(
             [sys.executable, str(ROOT / "examples" / f"{name}.py"), "--url", url, *rest],
-            stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, env=environment(),
+            stdout=subprocess.PIPE, env=environment(),
         )  # fmt: skip
         self._output = b""
 
@@ -298,8 +298,12 @@ def test_programs_share_sites_anew_when_one_joins_or_is_killed(quorate_url: str)
         assert share(one.line(), 1) == sites
 
 
-def test_all_see_the_bids_of_an_auction(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.syspath_prepend(ROOT / "examples")
+def test_all_see_the_bids_of_an_auction(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    # On a busy computer, the lot would be sold before the last bidder has started.
+    rules = (ROOT / "examples/auction_house.py").read_text()
+    assert "PATIENCE_S = 10\n" in rules
+    (tmp_path / "auction_house.py").write_text(rules.replace("PATIENCE_S = 10\n", "PATIENCE_S = 600\n"))
+    monkeypatch.syspath_prepend(tmp_path)
     with (
         quorate.testing.cluster(nodes=1, machines=["auction_house"]) as cluster,
         example(cluster.url, "auction", "follow") as follower,

@@ -12,8 +12,9 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache
+from itertools import cycle, islice
 from pathlib import Path
 from types import TracebackType
 
@@ -42,14 +43,21 @@ def limit(time: str) -> tuple[str, ...]:
     return "--wait", "60s", "--timeout", time
 
 
-def free_port(nodes: int) -> int:
-    """The first of enough free client and peer ports for ``nodes`` nodes, below the ephemeral ports. Parallel
-    test runs use different ports."""
+@cache
+def _ports() -> Iterator[int]:
+    """The first ports of this worker of a parallel run, in a circle. Neighbours are in different blocks."""
     run = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
     runs = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+    blocks = range(run % _PORT_BLOCKS, _PORT_BLOCKS, runs)
+    ports = [20000 + 200 * block + offset for offset in range(0, 100, 10) for block in blocks]
+    return islice(cycle(ports), random.randrange(len(ports)), None)
+
+
+def free_port(nodes: int) -> int:
+    """The first of enough free client and peer ports for ``nodes`` nodes, below the ephemeral ports. Parallel
+    test runs get different ports, and so do calls that follow one another."""
     while True:
-        block = random.randrange(run % _PORT_BLOCKS, _PORT_BLOCKS, runs)
-        port = 20000 + 200 * block + random.randrange(0, 100, 10)
+        port = next(_ports())
         sockets = []
         try:
             for offset in (*range(nodes), *range(100, 100 + nodes)):
