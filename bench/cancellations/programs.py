@@ -78,6 +78,8 @@ class Program:
         """By number of the call."""
         self.numbers: Final = count()
         self._longest_seconds = SHORTEST_SECONDS
+        self._profiler: Callable[[FrameType, str, object], None] | None = None
+        """Kept alive here: Python 3.11 still calls a profiler that a finalizer has just removed."""
 
     def is_over(self) -> bool:
         return self.supply.interrupted.total() >= self.interruptions
@@ -92,7 +94,8 @@ class Program:
         if self.dice.random() < 0.5:
             signal.setitimer(signal.ITIMER_REAL, self.seconds())
         else:
-            sys.setprofile(_signal_at(self.dice.randrange(self.STEPS), self.FILES))
+            self._profiler = _signal_at(self.dice.randrange(self.STEPS), self.FILES)
+            sys.setprofile(self._profiler)
 
     def calls(self, client: Any, member: Any) -> dict[str, Callable[[], Any]]:
         """The calls of a client and a member of the group, by kind."""

@@ -34,3 +34,40 @@ def test_nothing_that_an_interrupted_program_took_is_lost(style: str, quorate_ur
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     assert "nothing is lost" in done.stdout
+
+
+IN_FINALIZERS = """
+import gc, signal, sys
+from quorate.bench.cancellations.programs import Program
+
+class Garbage:
+    def __del__(self):
+        pass
+
+def descend(depth):
+    return depth and descend(depth - 1)
+
+signals = []
+signal.signal(signal.SIGALRM, lambda *_: signals.append(1))
+program = Program(None, "", 0, 0)
+program.dice.random, program.STEPS, program.FILES = lambda: 0.9, 1, "finalizer"
+Garbage.__del__.__code__ = Garbage.__del__.__code__.replace(co_filename="finalizer")
+for threshold in range(1, 100):
+    gc.collect()
+    gc.set_threshold(threshold)
+    garbage = Garbage()
+    garbage.itself = garbage
+    del garbage
+    program.send_signal()
+    descend(100)
+    sys.setprofile(None)
+assert signals
+"""
+
+
+def test_a_signal_at_the_start_of_a_finalizer_does_not_crash_the_program() -> None:
+    done = subprocess.run(
+        [sys.executable, "-c", IN_FINALIZERS], cwd=ROOT, env=environment(), capture_output=True, text=True,
+        timeout=180, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stderr
