@@ -57,7 +57,7 @@ def test_the_dashboard_shows_a_cluster_and_its_failures_and_moves_leaders(
         assert window.run("return document.querySelectorAll('img').length") == 0
         assert window.run("return document.title") != "evil"
 
-        # Lists follow what is typed, and lead to their rows' pages.
+        # The user filters each list by typing, and opens a session by clicking its row.
         for page, nothing in (("primitives", "No name matches."), ("sessions", "No session matches.")):
             window.run("location.hash = arguments[0]", f"#/{page}")
             window.wait(f"return document.querySelector('h1').innerText.toLowerCase() === '{page}'")
@@ -88,7 +88,7 @@ def test_the_dashboard_shows_a_cluster_and_its_failures_and_moves_leaders(
             window.wait("return document.querySelector('main .page').children.length > 0")
             assert window.run("return document.documentElement.scrollWidth") <= 320, page
 
-        # A dead node shows.
+        # The page reports a dead node.
         window.show(1280)
         window.run("location.hash = '#/'")
         window.wait_for("3 of 3 nodes answer")

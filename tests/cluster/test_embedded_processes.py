@@ -49,7 +49,7 @@ class Writer:
         self.found = int(begun[1])
 
     def kill_after(self, seconds: float) -> list[int]:
-        """Kills the process so long after its first write, and returns the numbers that it has printed."""
+        """Kills the process ``seconds`` after its first write. Returns the numbers that it has printed."""
         first = self.lines.readline()
         time.sleep(seconds)
         self.process.kill()

@@ -92,18 +92,17 @@ class Browser:
         """What the page says."""
         return str(self.run("return document.body.innerText"))
 
-    def wait(self, script: str, seconds: float = 30) -> float:
-        """Waits until the script returns something true. Returns how long that took."""
+    def wait(self, script: str, seconds: float = 30) -> None:
+        """Waits until the script returns something true."""
         began = time.monotonic()
         while not self.run(script):
             waited = time.monotonic() - began
             assert waited < seconds, f"not within {seconds} s: {script}\n{self.text()}"
             time.sleep(0.05)
-        return time.monotonic() - began
 
-    def wait_for(self, text: str, seconds: float = 30) -> float:
+    def wait_for(self, text: str, seconds: float = 30) -> None:
         """Waits until the page says this."""
-        return self.wait(f"return document.body.innerText.includes({json.dumps(text)})", seconds)
+        self.wait(f"return document.body.innerText.includes({json.dumps(text)})", seconds)
 
     def press(self, *keys: str) -> None:
         """Presses keys one after the other. ``\\ue004`` is Tab, ``\\ue007`` Enter."""
