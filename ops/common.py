@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 import os
 import signal
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, Final, TypedDict
+from typing import Annotated, Any, Final, TypedDict, TypeVar
 
 import anyio
 import trio
@@ -42,10 +42,14 @@ from quorate.router.dialing import REFUSED
 from quorate.router.session.node_requests import listed, unreachable
 from quorate.router.tokens import TokenSource, find_token
 
+T = TypeVar("T")
+
 URL_DEFAULT: Final = "quorate://127.0.0.1:7400"
 TIMEOUT_S: Final = 10.0
 _RETRY_S: Final = 0.1
 """The pause before a group without a leader is asked again."""
+ELECTION_S: Final = 3.0
+"""A command that reports on all groups gives one without a leader so long to elect one."""
 NO_OPERATION: Final = "there is no operation"
 OTHER_ARGUMENTS: Final = "the request has other arguments"
 OTHER_LEVELS: Final = "this release knows levels"
@@ -268,6 +272,18 @@ async def administer(client: Client, operation: str, *arguments: Any) -> Any:
                 )
             raise Failure(text, NOT_FOUND if text.startswith(NO_GROUP) else FAILED) from None
         await trio.sleep(_RETRY_S)
+
+
+async def after_elections(answer: T, is_final: Callable[[T], bool], ask: Callable[[], Awaitable[T]]) -> T:
+    """Asks again until an answer ``is_final``: for ``ELECTION_S``, and not beyond the command's time limit.
+    Returns the last answer. Groups of a healthy cluster have no leader for a moment, too, whenever the
+    balancer moves a leadership."""
+    limit = min(trio.current_time() + ELECTION_S, trio.current_effective_deadline() - 2 * _RETRY_S)
+    with trio.move_on_at(limit):
+        while not is_final(answer):
+            await trio.sleep(_RETRY_S)
+            answer = await ask()
+    return answer
 
 
 @asynccontextmanager

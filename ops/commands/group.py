@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import trio
@@ -10,7 +11,7 @@ import trio
 from quorate.ops.arguments import Flag, NodeName, Positive, Whole
 from quorate.ops.commands.changes import UNFINISHED_MOVES, changing_slowly, until_slots_rest
 from quorate.ops.commands.slot import node_name, replicas_of
-from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.common import DEFAULTS, Common, administer, after_elections, changing, reading
 from quorate.ops.exits import DONE, NOT_FOUND, UNAVAILABLE, Failure, UsageError, notice
 from quorate.ops.output import Answer, Column, Row, write_line, write_record, write_result, write_rows
 from quorate.ops.program import App
@@ -44,11 +45,10 @@ async def ls(*, common: Common = DEFAULTS) -> int:
     Exit code 5: the leader of a group did not answer.
     """
     async with reading(common) as client:
-        shard_map = await client.shard_map()
-        rows = [_row(shard_map, one) for one in await client.admin("groups")]
+        ask = partial(_rows, client)
+        rows = await after_elections(await ask(), lambda rows: not _unanswered(rows), ask)
     write_rows(common.write, _GROUPS, rows)
-    missing = [str(row["group"]) for row in rows if "error" in row]
-    if missing:
+    if missing := _unanswered(rows):
         raise Failure(
             f"no leader answered for group {', '.join(missing)}: look for nodes that are down with "
             "`quorate status`, or try again", UNAVAILABLE
@@ -225,6 +225,17 @@ async def _leader(client: Client, group: int) -> int | None:
             leader: int | None = one["leader"]
             return leader
     return None
+
+
+async def _rows(client: Client) -> list[Row]:
+    """The rows of ``group ls``."""
+    shard_map = await client.shard_map()
+    return [_row(shard_map, one) for one in await client.admin("groups")]
+
+
+def _unanswered(rows: Sequence[Row]) -> list[str]:
+    """The groups for which no leader answered."""
+    return [str(row["group"]) for row in rows if "error" in row]
 
 
 def _row(shard_map: ShardMap, report: Mapping[str, Any]) -> Row:

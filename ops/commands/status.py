@@ -11,7 +11,7 @@ from typing import Any, Final
 from quorate.ops.arguments import Flag
 from quorate.ops.commands.condition import SLOW, WAITING, Condition, reasons, title
 from quorate.ops.commands.survey import ask_directly
-from quorate.ops.common import DEFAULTS, Common, within_limit
+from quorate.ops.common import DEFAULTS, Common, after_elections, within_limit
 from quorate.ops.exits import DONE, FAILED, UNAVAILABLE, Failure
 from quorate.ops.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
 from quorate.ops.values import show_bytes, show_seconds
@@ -48,6 +48,10 @@ CONDITION_S: Final = 2.0
 """Nodes that take longer to say how they are count as down."""
 _ALARMS: Final = ("group", "machine", "class", "differs")
 _HASHES: Final = ("group", "revision", "rows", "replicas", Column("equal"), "hash")
+_OF_HASHES: Final = ("hashes", "hashes_missing", "hashes_left_out")
+"""The fields that ``--hashes`` adds. They stay true when leaders change, and may have taken minutes."""
+NAMED_MAX: Final = 8
+"""Groups or replicas in an error message."""
 
 
 async def status(
@@ -69,25 +73,56 @@ async def status(
     if hashes and common.timeout is None:
         common = replace(common, timeout=HASHES_TIMEOUT_S)
     async with within_limit(common, changes=False) as client:
-        status = dict(await client.status(hashes=hashes))
-        ask = partial(ask_directly, identity=common.identity(), limit_s=CONDITION_S)
-        status |= await Condition(client, ask).ask(status, CONDITION_S) or {}
+        condition = Condition(client, partial(ask_directly, identity=common.identity(), limit_s=CONDITION_S))
+
+        async def look(*, hashes: bool = False) -> dict[str, Any]:
+            found = await client.status(hashes=hashes)
+            return {**found, **(await condition.ask(found, CONDITION_S) or {})}
+
+        first = await look(hashes=hashes)
+        status = await after_elections(first, _is_final, look)
+    status |= {name: first[name] for name in _OF_HASHES if name in first}
     compared = compare(status.get("hashes", []))
     write(common.write, status, compared)
-    code = verdict(status, compared)
-    if replicas and code == DONE:
+    check_hashes(status, compared)
+    check_leaders(status)
+    if replicas:
         check_replicas(status)
-    return code
+    return DONE
+
+
+def _leaderless(status: Mapping[str, Any]) -> Sequence[int]:
+    """The groups of the cluster without a leader. The node that answers may have no replica of them."""
+    groups: Sequence[int] = status.get("led", {}).get("leaderless", ())
+    return groups
+
+
+def _is_final(status: Mapping[str, Any]) -> bool:
+    """Whether all groups have leaders, or so many nodes are down that nobody should wait for an election."""
+    nodes = status["nodes"]
+    is_led = status["ready"] and not _leaderless(status)
+    return is_led or 2 * sum(node["connected"] for node in nodes) <= len(nodes)
+
+
+def _named(groups: Sequence[int]) -> str:
+    return ", ".join(map(str, groups[:NAMED_MAX])) + (" …" if len(groups) > NAMED_MAX else "")
+
+
+def check_leaders(status: Mapping[str, Any]) -> None:
+    """Raises Failure if a group has no leader, or the node that answers is not ready."""
+    if leaderless := _leaderless(status):
+        raise Failure(f"no leader in group {_named(leaderless)}", UNAVAILABLE)
+    if not status["ready"]:
+        why = "it may be starting, or cut off from other nodes"
+        raise Failure(f"node {status['node']} is not ready; {why}: try again, or ask another", UNAVAILABLE)
 
 
 def check_replicas(status: Mapping[str, Any]) -> None:
     """Raises Failure if a replica is missing, down or behind, or if that is unknown."""
     if "led" not in status:
         raise Failure("no answer says whether all replicas are up; try again", UNAVAILABLE)
-    incomplete = [str(group) for group in status["led"]["incomplete"]]
-    if incomplete:
-        named = ", ".join(incomplete[:8]) + (" …" if len(incomplete) > 8 else "")
-        raise Failure(f"a replica is missing, down or behind in group {named}", UNAVAILABLE)
+    if incomplete := status["led"]["incomplete"]:
+        raise Failure(f"a replica is missing, down or behind in group {_named(incomplete)}", UNAVAILABLE)
 
 
 def compare(hashes: Sequence[Row]) -> list[dict[str, Any]]:
@@ -106,21 +141,19 @@ def compare(hashes: Sequence[Row]) -> list[dict[str, Any]]:
     return rows
 
 
-def verdict(status: Mapping[str, Any], compared: Sequence[Row]) -> int:
-    """The exit code for a status. Raises Failure if replicas differ or their hashes are missing."""
+def check_hashes(status: Mapping[str, Any], compared: Sequence[Row]) -> None:
+    """Raises Failure if replicas differ or their hashes are missing."""
     differing = [str(row["group"]) for row in compared if not row["equal"]]
     if differing:
         raise Failure(f"replicas differ in group {', '.join(differing)}", FAILED)
     missing = status.get("hashes_missing", [])
     if missing:
-        names = ", ".join(f"group {group} on node {node}" for group, node in missing[:8])
-        more = f" and {len(missing) - 8} more" if len(missing) > 8 else ""
+        names = ", ".join(f"group {group} on node {node}" for group, node in missing[:NAMED_MAX])
+        more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
         why = "the node may be down, or the replica was just restored from a snapshot: try again"
         raise Failure(f"no hash from {names}{more}; {why}", UNAVAILABLE)
     if left_out := status.get("hashes_left_out"):
         raise Failure(f"the hashes of {left_out} replicas did not fit into the answer", UNAVAILABLE)
-    # The node that answers may have no replica of such a group.
-    return UNAVAILABLE if not status["ready"] or status.get("led", {}).get("leaderless") else DONE
 
 
 def write(format: Format, status: Mapping[str, Any], compared: Sequence[Row]) -> None:

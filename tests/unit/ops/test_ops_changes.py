@@ -16,7 +16,7 @@ import trio
 import quorate.ops.commands.changes
 import quorate.ops.common
 from quorate.ops.commands import group, member
-from quorate.ops.common import Common, administer
+from quorate.ops.common import ELECTION_S, Common, administer, after_elections
 from quorate.ops.exits import CONDITION, FAILED, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure
 from quorate.ops.nodes.config import Address, parse_address
 from quorate.primitives.errors import Code, OutcomeUnknown, ProtocolError, Unavailable
@@ -92,6 +92,22 @@ async def test_a_command_gives_up_after_its_time_limit(autojump_clock: trio.test
             await administer(cast(Client, cluster), "group-split", 1)
         assert failure.value.code == UNAVAILABLE
         assert given_s - 1 < trio.current_time() - began < given_s
+
+
+@pytest.mark.parametrize(("limit_s", "asking_s"), [(math.inf, 0), (1, 0), (1, math.inf), (0.01, 0)])
+async def test_a_report_is_kept_if_no_election_ends_before_the_time_limit(
+    limit_s: float, asking_s: float, autojump_clock: trio.testing.MockClock
+) -> None:
+    answers = ["first"]
+
+    async def ask() -> str:
+        await trio.sleep(asking_s)
+        answers.append(f"answer {len(answers)}")
+        return answers[-1]
+
+    with trio.fail_after(limit_s):
+        assert await after_elections("first", lambda answer: False, ask) == answers[-1]
+    assert min(limit_s, ELECTION_S) - 0.5 < trio.current_time() <= ELECTION_S
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from quorate.ops.commands.condition import title
-from quorate.ops.commands.status import check_replicas, verdict
-from quorate.ops.exits import DONE, UNAVAILABLE, Failure
+from quorate.ops.commands.status import check_leaders, check_replicas
+from quorate.ops.exits import UNAVAILABLE, Failure
 from quorate.shards.monitoring.dashboard.health import Reason, reasons
 from quorate.shards.monitoring.dashboard.overview import Overview
 
@@ -90,9 +90,17 @@ def test_after_an_upgrade_of_all_nodes_the_last_step_is_named() -> None:
 def test_status_fails_if_any_group_of_the_cluster_has_no_leader() -> None:
     """Whichever node answers."""
     status = {"ready": True, "nodes": NODES, "health": [], "led": {"groups": 9, "leaderless": [7, 8]}}
-    assert verdict(status, []) == UNAVAILABLE
+    with pytest.raises(Failure, match="no leader in group 7, 8") as failure:
+        check_leaders(status)
+    assert failure.value.code == UNAVAILABLE
     assert title(status).endswith("2 of 5 nodes up, 7 of 9 groups led.")
-    assert verdict({**status, "led": {"groups": 9, "leaderless": []}}, []) == DONE
+    check_leaders({**status, "led": {"groups": 9, "leaderless": []}})
+
+
+def test_status_says_why_it_fails_if_only_the_node_that_answers_knows_no_leader() -> None:
+    with pytest.raises(Failure, match="node 2 is not ready") as failure:
+        check_leaders({"node": 2, "ready": False, "led": {"groups": 9, "leaderless": []}})
+    assert failure.value.code == UNAVAILABLE
 
 
 NODE: dict[str, Any] = {
