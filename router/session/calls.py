@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from quorate.primitives.errors import (
     ERRORS,
@@ -408,6 +408,15 @@ class QueryQueue(CallQueue):
         self._asked.clear()
 
 
+class LeftRow(NamedTuple):
+    """A session's row in a slot that moved, which the client left to expire with every command answered."""
+
+    epoch: int
+    """The slot's epoch then. No command had a later one."""
+    revision: int
+    """No answer had a higher one."""
+
+
 class SessionContext:
     """What all parts of a session share, and where they report results."""
 
@@ -424,16 +433,17 @@ class SessionContext:
         """Calls that have an outcome."""
         self.lost: list[LeaseClock] = []
         """Leases lost since the last report."""
-        self.former_numbers: dict[int, list[int]] = {}
-        """By slot: session numbers that the client has used there. No new numbering may begin under one of
-        them."""
+        self.former_numbers: dict[int, dict[int, LeftRow | None]] = {}
+        """By slot: session numbers that the client has used there. A new numbering may begin under one of
+        them only if its row was left to expire, and a probe finds it gone."""
 
-    def number_used(self, slot: int, number: int) -> None:
-        """Notes that the client will use a session number no more in this slot."""
-        used = self.former_numbers.setdefault(slot, [])
-        used.append(number)
+    def number_used(self, slot: int, number: int, left: LeftRow | None) -> None:
+        """Notes that a numbering of the slot's commands has ended."""
+        used = self.former_numbers.setdefault(slot, {})
+        used.pop(number, None)
+        used[number] = left
         if len(used) > FORMER_NUMBERS_MAX:
-            del used[0]
+            del used[next(iter(used))]
 
     def epoch(self, slot: int) -> int:
         """The slot's epoch in the shard map; 0 for the slot that stands for a whole group."""

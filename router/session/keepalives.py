@@ -98,8 +98,7 @@ class Keepalives:
             for group_id, session, *slot in ended:
                 registration = _named(groups, group_id, session, slot)
                 if registration is not None:
-                    registration.check_lease(now_ms)
-                    registration.ended()
+                    registration.reported_gone(now_ms)
                     dirty[group_id] = groups[group_id]
             for group_id, session, *slot in moving:
                 registration = _named(groups, group_id, session, slot)

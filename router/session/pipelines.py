@@ -39,11 +39,12 @@ class Pipeline:
         "_number",
         "_resend",
         "deferred",
-        "has_row",
         "lease",
         "out_of_order",
         "plain",
+        "probed_revision",
         "returned",
+        "revision",
         "slot",
         "waiting",
     )  # fmt: skip
@@ -63,9 +64,10 @@ class Pipeline:
         """What is held in the slot."""
         self.out_of_order = 0
         """How often in a row the group answered OUT_OF_ORDER."""
-        self.has_row = False
-        """Whether the group has surely applied a command, so that it keeps a row for the session in the slot.
-        """
+        self.revision = 0
+        """The highest revision of a command that was applied."""
+        self.probed_revision = 0
+        """Not 0 while a probe is unanswered; see :meth:`probe`."""
         self._next = 1
         self._floor = 0
         """Every plain command up to this number is answered."""
@@ -89,6 +91,12 @@ class Pipeline:
         return bool(self.plain or self.deferred or self.returned)
 
     @property
+    def has_row(self) -> bool:
+        """Whether the group has surely applied a command, so that it keeps a row for the session in the slot.
+        """
+        return self.revision > 0
+
+    @property
     def has_numbers(self) -> bool:
         """Whether any command has got a number."""
         return self._next > 1
@@ -102,6 +110,10 @@ class Pipeline:
         for held in (self.plain, self.deferred):
             for call in held.values():
                 call.forget_request()
+
+    def forget_numbers(self) -> None:
+        """No command that got a number took effect, and none can any more."""
+        self._next = 1
 
     def is_crowded(self, deferred_max: int) -> bool:
         """Whether another deferred call would exceed the limit."""
@@ -126,7 +138,7 @@ class Pipeline:
             sent = self._resend.popleft()
             if not sent.answered:
                 return sent
-        if len(self.plain) >= window:
+        if len(self.plain) >= window or self.probed_revision:
             return None
         call = self.waiting.pop()
         if call is not None:
@@ -223,15 +235,21 @@ class Pipeline:
 
     def fill_gap(self, call: Call) -> Call:
         """Uses up the number of a refused command with a no-op, and returns that."""
-        filler = Call(CallKind.COMMAND, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b"")
-        filler.slot, filler.group = call.slot, call.group
-        filler.primitive, filler.partition = call.primitive, call.partition
-        filler.number, filler.sequence = call.number, call.sequence
-        filler.is_cancelled = filler.done = True
+        filler = _no_op(call, call.number, call.sequence)
         filler.deferred = call.deferred
         (self.deferred if call.deferred else self.plain)[call.sequence] = filler
         call.answered = True
         return filler
+
+    def probe(self, number: int, revision: int) -> None:
+        """Begins the numbering with a no-op, and numbers nothing else until that is answered. If the slot
+        still has the row of a former numbering under ``number``, which ended at ``revision``, the group takes
+        the no-op for a repeated command, and answers accordingly."""
+        first = self.waiting.first()
+        if first is not None:
+            self.plain[1] = _no_op(first, number, 1)
+            self._resend.append(self.plain[1])
+            self._next, self.probed_revision = 2, revision
 
     def keep_unapplied(self, call: Call) -> None:
         """Keeps a command that surely took no effect for the next registration."""
@@ -249,6 +267,16 @@ class Pipeline:
                 call.answered = False  # It was answered under its former number only.
                 pipeline.waiting.push(call)
         return pipeline
+
+
+def _no_op(beside: Call, number: int, sequence: int) -> Call:
+    """A command without an effect or a caller, in the slot of another one."""
+    call = Call(CallKind.COMMAND, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b"")
+    call.slot, call.group = beside.slot, beside.group
+    call.primitive, call.partition = beside.primitive, beside.partition
+    call.number, call.sequence = number, sequence
+    call.is_cancelled = call.done = True
+    return call
 
 
 def _sequence(call: Call) -> int:

@@ -7,7 +7,8 @@ only the group knows whether they took effect. The remaining commands continue u
 
 When a slot moves to another group, its commands go on there under the same number, and the slot has a lease
 of its own: a registration that came with the slot. The client keeps that while it may need the number in the
-slot again, see :meth:`Registration.is_wanted`.
+slot again, see :meth:`Registration.is_wanted`. If the slot returns later, a probe finds out whether the
+number is free there.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ from quorate.primitives.records import (
 from quorate.router.session.calls import (
     Call,
     CallKind,
+    LeftRow,
     SessionContext,
     client_closed,
     error_of,
@@ -221,9 +223,9 @@ class Registration:
 
     def is_wanted(self, now_ms: int) -> bool:
         """Whether the slot should keep this registration although it is idle. The client may hold something
-        under the same number in the group that the slot came from. If the slot returned there without a
-        registration of its own, its commands could not begin anew under that number, so the client would have
-        to give that up."""
+        under the same number in the group that the slot came from. If the slot returned there before an
+        abandoned row has expired, its commands could not begin anew under that number, so the client would
+        have to give that up."""
         if now_ms < self._wanted_until_ms:
             return True
         source, pipeline = self._source, self.pipelines.get(self.slot)
@@ -263,7 +265,7 @@ class Registration:
     def renew(self, now_ms: int) -> bool:
         """Gives up a number that is of no more use. Returns whether the client registers anew, which ends its
         former registration with the group."""
-        if self.state is _READY and self._context.former_numbers and self._repeats_number():
+        if self.state is _READY and self._context.former_numbers and not self._probe_former_rows():
             self.give_up_number()
         if self.slot != GROUP_SLOT:
             return False
@@ -312,14 +314,18 @@ class Registration:
             del self.active[slot]
         return True
 
-    def _repeats_number(self) -> bool:
-        """Whether a slot is about to begin anew under a number that the client has used there before. Two
-        groups may have given the same number."""
+    def _probe_former_rows(self) -> bool:
+        """Probes each slot that is about to begin anew under a number that the client has used there before:
+        the slot has returned, or two groups gave the same number. Returns False if a probe would not do,
+        since a former command may still arrive, or wait in the slot."""
         former = self._context.former_numbers
         for slot, pipeline in self.active.items():
             if not pipeline.has_numbers and slot in former and self.number in former[slot]:
-                return True
-        return False
+                left = former[slot][self.number]
+                if left is None or left.epoch >= self._context.epoch(slot):
+                    return False
+                pipeline.probe(self.number, left.revision)
+        return True
 
     def give_up_number(self) -> None:
         """Stops using the number. The client loses what it holds under it."""
@@ -424,7 +430,12 @@ class Registration:
                 self._withdraw_former(filler)
             self._context.conclude(call, answer)
             self._resend(now_ms, pipeline)
+        elif pipeline.probed_revision and (code != Code.OK or answer.revision <= pipeline.probed_revision):
+            pipeline.settle(call)  # The former row is still there.
+            if self.state is _READY:
+                self.give_up_number()
         else:
+            pipeline.probed_revision = 0
             self._applied(pipeline, call, answer)
 
     def _withdraw_former(self, filler: Call) -> None:
@@ -446,7 +457,9 @@ class Registration:
         """Handles the answer to an applied command. A grant whose caller gave up, or has not seen it yet,
         stays unacknowledged until the call is withdrawn or collected."""
         self._pace.succeeded()
-        call.answered = pipeline.has_row = True
+        call.answered = True
+        if answer.revision > pipeline.revision:
+            pipeline.revision = answer.revision
         pipeline.out_of_order = 0
         if call.withdraws is not None and call.withdraws.answered:
             pipeline.settle(call.withdraws)
@@ -460,8 +473,19 @@ class Registration:
     def _on_session_lost(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
         """Handles SESSION_LOST. A command that was sent once and met this in the log surely took no effect,
         so it continues under the next registration."""
-        self.ended()
-        is_unapplied = self._is_unknown or (call.sends == 1 and answer.revision > 0)
+        self._ended()
+        if not self._is_unknown or pipeline.has_row or not answer.revision:
+            self._refused(pipeline, call, self._is_unknown or (call.sends == 1 and answer.revision > 0))
+            return
+        # The slot has no row under this number, and the group refuses the other commands, too. Those of
+        # former epochs are refused everywhere. So the number is as good as unused, should the slot return.
+        pipeline.forget_requests()
+        for sent in (*pipeline.plain.values(), *pipeline.deferred.values()):
+            self._refused(pipeline, sent, is_unapplied=True)
+        pipeline.forget_numbers()
+
+    def _refused(self, pipeline: Pipeline, call: Call, is_unapplied: bool) -> None:
+        """Keeps a command of an ended registration for the next one if it ``is_unapplied``, or fails it."""
         if is_unapplied and not call.is_cancelled and call.withdraws is None:
             pipeline.keep_unapplied(call)
         else:
@@ -543,13 +567,27 @@ class Registration:
         self.is_moving = True
         self.keepalive_ms = now_ms + min(MOVING_MS, self._context.settings.keepalive_urgent_ms)
 
-    def ended(self) -> None:
+    def reported_gone(self, now_ms: int) -> None:
+        """The group answered a keepalive with the end of the registration. If it may never have known the
+        registration, the answers to the first commands decide: the slot may return before those arrive."""
+        self.check_lease(now_ms)
+        pipeline = self.pipelines.get(self.slot)
+        if not (self._may_be_unknown and pipeline is not None and pipeline.is_busy and not pipeline.has_row):
+            self._ended()
+
+    @property
+    def _may_be_unknown(self) -> bool:
+        """Whether nothing shows that the group of a slot that moved has ever known the registration."""
+        if self.slot == GROUP_SLOT or self.is_shared or self.lease is None:
+            return False
+        return not self._is_confirmed and not self.lease.is_in_use
+
+    def _ended(self) -> None:
         """The group reported the end of the registration. Deferred calls that were sent only once wait for
         their own answer, which may say that they took no effect. Call :meth:`check_lease` first."""
         if self.state is not _READY:
             return
-        if self.slot != GROUP_SLOT and not self.is_shared and self.lease is not None:
-            self._is_unknown = not self._is_confirmed and not self.lease.is_in_use
+        self._is_unknown = self._may_be_unknown
         self._lapse()
         if not self._is_unknown:
             for pipeline in self.pipelines.values():
@@ -598,7 +636,10 @@ class Registration:
             if call.withdraws is not None:
                 self._context.finish(call, None)
         if pipeline.has_numbers:
-            self._context.number_used(pipeline.slot, self.number)
+            left: LeftRow | None = None
+            if self.state is _READY and pipeline.is_idle and pipeline.has_row:
+                left = LeftRow(self._context.epoch(pipeline.slot), pipeline.revision)
+            self._context.number_used(pipeline.slot, self.number, left)
         return pipeline.renew()
 
     # --- Slots that move ----------------------------------------------------------------------------
@@ -615,7 +656,7 @@ class Registration:
         pipeline = self.pipelines[slot] = former.pipelines.pop(slot)
         former.hold_back(slot)
         self._is_unknown = former._is_unknown
-        if pipeline.has_row:
+        if pipeline.has_numbers:  # There may be a row, even if no answer has shown it yet.
             self._wanted_until_ms = now_ms + self._context.settings.idle_ms
         if former.state is _READY and former.lease is not None:
             self.lease = former.lease.successor(self.group)

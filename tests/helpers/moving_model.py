@@ -60,7 +60,8 @@ class Cell(ModelGroup):
         self.leases: dict[int, Lease] = {}
         """By the number of a session of the cell: the registration that it depends on."""
         self.used: dict[tuple[int, int, bytes], int] = {}
-        """The session of the cell that a client means by (slot, number, session id). Kept for good."""
+        """The session of the cell that a client means by (slot, number, session id). An ended one is
+        kept until the cell moves."""
         self.own: dict[Lease, int] = {}
         """The sessions of registrations that clients made in the present group."""
         self.waiting: list[tuple[ModelConnection, int, bytes]] = []
@@ -132,6 +133,7 @@ class MovingCluster(ModelCluster):
                 register = Register(former.session_id, 0, former.timeout_ms)
                 cell.leases[number] = Lease(0, register, self.now_ms)
                 target.leases.append(cell.leases[number])
+        cell.used = {used: number for used, number in cell.used.items() if cell.leases[number].is_alive}
         cell.own.clear()
         cell.owner = target
         cell.epoch += 1
@@ -274,13 +276,13 @@ class MovingCluster(ModelCluster):
         return encode_answer(Code.OK, lease.number)
 
     def lease_of(self, session_id: bytes, group: int, number: int, slot: int) -> Lease | None:
-        """The registration that a client names."""
-        if slot == GROUP_SLOT:
-            own = self.moving[GroupId(group)].own.get(session_id)
-            return own if own is not None and own.number == number else None
-        cell = self.cell_of[slot]
-        known = cell.used.get((slot, number, session_id))
-        return None if known is None else cell.leases[known]
+        """The registration that a client names. In a slot without a row, that is its own in the group."""
+        owner = self.moving[GroupId(group)] if slot == GROUP_SLOT else self.cell_of[slot].owner
+        known = None if slot == GROUP_SLOT else self.cell_of[slot].used.get((slot, number, session_id))
+        if known is not None:
+            return self.cell_of[slot].leases[known]
+        own = owner.own.get(session_id)
+        return own if own is not None and own.number == number else None
 
     def _end(self, group: MovingGroup, end: EndSession) -> bytes:
         if end.slot != GROUP_SLOT and self.cell_of[end.slot].owner is not group:

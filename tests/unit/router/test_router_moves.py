@@ -13,7 +13,7 @@ from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import Code, SessionLost
-from quorate.primitives.ids import GroupId
+from quorate.primitives.ids import GROUP_SLOT, GroupId
 from quorate.primitives.lock_machine import Op as LockOp
 from quorate.primitives.lock_machine import QueryOp as LockQuery
 from quorate.primitives.map_machine import Op as MapOp
@@ -154,6 +154,101 @@ def test_a_client_keeps_what_it_holds_and_awaits_in_a_group_when_another_slot_le
     assert lease.clock.is_alive(driver.now_ms) and not driver.lost
     answers = driver.wait(driver.command(ref, LockOp.RELEASE, [token]), waiting)
     assert [answer and answer.code for answer in answers] == [Code.OK, Code.OK], "the group agrees"
+
+
+def a_slot_beside_a_lock() -> tuple[Driver, Reference, Reference]:
+    """A client, a lock, and a counter in another slot of the lock's group. The client has used neither."""
+    cluster = MovingCluster()
+    founder = Driver(cluster, seed=1)
+    ref, counters = lock("l"), [counter(f"c{at}") for at in range(30)]
+    founder.wait(founder.command(ref, LockOp.TRY_ACQUIRE, []), *(add(founder, at) for at in counters))
+    founder.run(lambda: founder.core.end_sessions(founder.now_ms))
+    driver = Driver(cluster, settings=SHORT)
+    driver.now_ms = founder.now_ms
+    driver.wait(*(driver.query(at, CounterQuery.GET, []) for at in counters))
+    cell = cell_of(driver, ref)
+    beside = (at for at in counters if cell_of(driver, at).owner is cell.owner)
+    return driver, ref, next(at for at in beside if cell_of(driver, at) is not cell)
+
+
+@pytest.mark.parametrize("away_ms", [*range(20), 500])
+@pytest.mark.parametrize("frozen_ms", [0, 20])
+def test_a_client_keeps_its_lock_when_a_slot_returns_that_left_before_its_first_commands_there(
+    away_ms: int, frozen_ms: int
+) -> None:
+    """The slot returns before, between or after the answers of the group to which it went."""
+    driver, ref, other = a_slot_beside_a_lock()
+    cluster, cell, home = driver.cluster, cell_of(driver, other), cell_of(driver, ref).owner
+    token, lease = acquired(driver, ref)
+    cluster.freeze(cell)
+    calls = []
+    for _ in range(3):
+        calls.append(add(driver, other))
+        driver.pass_ms(3)
+    cluster.activate(cell, next_group(cell))
+    cluster.publish(cell)
+    driver.pass_ms(away_ms)
+    cluster.freeze(cell)
+    driver.pass_ms(frozen_ms)
+    cluster.activate(cell, home.id)
+    cluster.publish(cell)
+    driver.wait(*calls)
+    for pause_ms in (0, 3 * SHORT.idle_ms):
+        driver.pass_ms(pause_ms)
+        calls.append(add(driver, other))
+        driver.wait(calls[-1])
+    assert [_NUMBER.unpack(call.answer.result)[0] for call in calls] == [2, 3, 4, 5, 6]
+    assert lease.clock.is_alive(driver.now_ms) and not driver.lost
+    (answer,) = driver.wait(driver.command(ref, LockOp.RELEASE, [token]))
+    assert answer is not None and answer.code == Code.OK, "the group agrees that it was held"
+
+
+def test_a_client_keeps_its_lock_when_a_slot_returns_that_left_before_its_first_answer_there() -> None:
+    driver, ref, other = a_slot_beside_a_lock()
+    cluster, cell, home = driver.cluster, cell_of(driver, other), cell_of(driver, ref).owner
+    token, lease = acquired(driver, ref)
+    driver.wait(driver.command(ref, LockOp.RELEASE, [token]))
+    lease.release()
+    revision, call = home.revision, add(driver, other)
+    driver.run(lambda: home.revision > revision)
+    driver.cut()
+    cluster.move(cell, next_group(cell))
+    driver.wait(call)
+    driver.pass_ms(500)
+    _, lease = acquired(driver, ref)
+    cluster.move(cell, home.id)
+    driver.wait(add(driver, other))
+    assert number(driver, other) == 3
+    assert lease.clock.is_alive(driver.now_ms) and not driver.lost
+
+
+@pytest.mark.parametrize("away_ms", range(2500, 6001, 250))
+@pytest.mark.parametrize("earlier", [1, 3])
+def test_a_slot_that_returns_after_a_long_time_costs_a_lock_only_while_the_clients_row_there_expires(
+    away_ms: int, earlier: int
+) -> None:
+    """The client stays registered, but holds nothing while the slot is away. The group has the answer to a
+    single earlier command, and has forgotten the first of several."""
+    driver, ref, other = a_slot_beside_a_lock()
+    cluster, cell, home = driver.cluster, cell_of(driver, other), cell_of(driver, ref).owner
+    for _ in range(earlier):
+        driver.wait(add(driver, other))
+    cluster.move(cell, next_group(cell))
+    driver.wait(driver.query(other, CounterQuery.GET, []))
+    back_ms = driver.now_ms + away_ms
+    while driver.now_ms < back_ms:
+        driver.wait(driver.query(ref, LockQuery.HOLDER, []))
+        driver.pass_ms(50)
+    _, lease = acquired(driver, ref)
+    has_expired = not any(one.is_alive for one in cell.leases.values())
+    assert has_expired == (away_ms > 4000) or 3500 <= away_ms <= 4500
+    cluster.move(cell, home.id)
+    answers = driver.wait(*(add(driver, other) for _ in range(3)))
+    assert [_NUMBER.unpack(answer.result)[0] - earlier for answer in answers] == [2, 3, 4]
+    if has_expired or away_ms < SHORT.idle_ms:
+        assert lease.clock.is_alive(driver.now_ms) and not driver.lost
+    own = cluster.lease_of(driver.core.session_id, home.id, lease.clock.number, GROUP_SLOT)
+    assert lease.clock.is_alive(driver.now_ms) == (own is not None and own.is_alive), "the group agrees"
 
 
 def test_a_lease_is_confirmed_in_the_gaps_between_many_moves() -> None:
@@ -418,3 +513,62 @@ def test_each_command_counts_once_whatever_moves_and_fails(seed: int) -> None:
         assert unknown == 0 or may_lapse
         if made:
             assert len(counted) <= number(driver, ref) <= len(made)
+
+
+def count_while_slots_move(driver: Driver, seed: int, calm_ms: int) -> int:
+    """Adds to counters while their slots move to and fro and messages are lost, with some pauses of
+    ``calm_ms``. Each call must count once, in order. Returns how many outcomes are unknown."""
+    cluster, rng = driver.cluster, random.Random(seed)
+    counters = [counter(f"c{at}") for at in range(20)]
+    cluster.fault = faults = RandomFaults(seed, 0.05, ("refused", "lost_before", "lost_after"))
+    calls: dict[str, list[Call]] = {ref.name: [] for ref in counters}
+    frozen: list[Cell] = []
+    for _ in range(150):
+        step = rng.random()
+        if step < 0.3:
+            ref = rng.choice(counters)
+            calls[ref.name] += [add(driver, ref) for _ in range(rng.randint(1, 3))]
+        elif step < 0.6 and len(frozen) < 2:
+            frozen.append(rng.choice([cell for cell in cluster.cells if not cell.is_frozen]))
+            cluster.freeze(frozen[-1])
+        elif step < 0.95 and frozen:
+            cell = frozen.pop(0)
+            cluster.activate(cell, rng.choice([at for at in (1, 2, 3) if at != cell.owner.id]))
+            cluster.publish(cell)
+        elif step > 0.98:
+            driver.cut(rng.randint(1, 3))
+        driver.pass_ms(calm_ms if not frozen and rng.random() < 0.15 else rng.randint(0, 25))
+    for cell in frozen:
+        cluster.thaw(cell)
+    faults.on = False
+    driver.run(lambda: all(call.done for made in calls.values() for call in made))
+    for ref in counters:
+        made = calls[ref.name]
+        counted = [_NUMBER.unpack(call.answer.result)[0] for call in made if not call.error]
+        assert counted == sorted(set(counted))
+        assert not made or len(counted) <= number(driver, ref) <= len(made)
+    errors = [call.error for made in calls.values() for call in made if call.error]
+    assert all(isinstance(error, SessionLost) for error in errors)
+    return len(errors)
+
+
+@pytest.mark.parametrize("seed", range(10 * TIMES))
+def test_a_new_client_loses_nothing_while_the_slots_of_its_first_commands_move(seed: int) -> None:
+    driver = Driver(MovingCluster(cells=6), seed=seed, delay_ms=(1, 8))
+    held = [acquired(driver, lock(f"l{at}")) for at in range(4)]
+    assert count_while_slots_move(driver, seed, calm_ms=0) == 0
+    assert all(lease.clock.is_alive(driver.now_ms) for _, lease in held) and not driver.lost
+
+
+@pytest.mark.parametrize("seed", range(4 * TIMES))
+def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_expired(seed: int) -> None:
+    settings = SessionSettings(timeout_ms=1500, idle_ms=400)
+    driver = Driver(MovingCluster(cells=6), seed=seed, settings=settings, delay_ms=(1, 8))
+
+    def stay_registered() -> None:
+        for group in driver.core.groups.values():
+            group.used_ms = driver.now_ms
+        driver.at(100, stay_registered)
+
+    stay_registered()
+    count_while_slots_move(driver, seed, calm_ms=2000)
