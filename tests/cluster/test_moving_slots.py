@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
+from itertools import count
 from typing import Any
 
 import pytest
@@ -10,6 +12,7 @@ import trio
 
 import quorate
 from quorate.ops.common import administer
+from quorate.router.session.settings import SessionSettings
 from quorate.testing import cluster
 
 pytestmark = pytest.mark.cluster
@@ -114,3 +117,43 @@ async def test_clients_notice_nothing_while_all_slots_change_their_groups() -> N
                 assert hashes_agree(await client.status(hashes=True))
         assert stage.seen == list(range(1, stage.written + 1))
         assert stage.tokens == sorted(set(stage.tokens))
+
+
+async def test_a_client_keeps_its_lock_when_a_slot_returns_in_which_its_session_has_expired(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    soon_idle = partial(SessionSettings, idle_ms=2000)
+    monkeypatch.setattr("quorate.router.client.client.SessionSettings", soon_idle)
+    async with cluster(1, groups=2) as running, quorate.connect(running.url, session_timeout=5) as client:
+
+        async def place(name: str) -> Mapping[str, int]:
+            return (await client.admin("primitive-info", name))["partitions"][0]
+
+        async def move(name: str, group: int) -> None:
+            slot = (await place(name))["slot"]
+            await administer(client, "slot-move", group, slot, slot)
+            await wait_for_moves(client)
+
+        async def groups_with_session() -> set[int]:
+            await lock.holder()  # The client stays registered where the lock is.
+            return {one["group"] for one in await administer(client, "session", client.session.id)}
+
+        with trio.fail_after(120):
+            await client.admin("pause", True)
+            lock = client.lock("held")
+            await (await lock.acquire()).release()
+            home = await place("held")
+            for number in count():
+                counter = client.counter(f"counter-{number}")
+                await counter.increment()
+                found = await place(counter.name)
+                if found["group"] == home["group"] and found["slot"] != home["slot"]:
+                    break
+            away = 3 - home["group"]
+            await move(counter.name, away)
+            while away in await groups_with_session():
+                await trio.sleep(0.05)
+            async with lock as grant:
+                await move(counter.name, home["group"])
+                assert [await counter.increment() for _ in range(3)] == [2, 3, 4]
+                assert not grant.lost
