@@ -32,8 +32,9 @@ _OF_GROUP: Final = frozenset((int(GROUP_SLOT),))
 
 
 MOVED_KEPT_MAX: Final = 256
-"""If more slots have moved to the group, idle ones join the client's own registration at once, because each
-slot costs time whenever the client sends something to the group."""
+"""If more slots have moved to the group, all join the client's own registration as soon as they are idle,
+because each costs time whenever the client sends something to the group. Keeping some would keep the rows of
+the others from expiring: slots of one move share a lease."""
 
 
 class GroupSession(Pace):
@@ -356,6 +357,7 @@ class GroupSession(Pace):
         moved.inherit(now_ms, source)
         self.moved_in[slot] = moved
         own, pipeline = self.own, moved.pipelines.get(slot)
+        moved.has_returned = source.has_returned or own.number == moved.number
         moved.is_shared = own.number == moved.number and pipeline is not None and not pipeline.has_row
         if moved.is_shared and (own.state is _REGISTERING or own.state is _LEAVING):
             self._end_shared()  # The request that ends the number is under way.
@@ -385,10 +387,11 @@ class GroupSession(Pace):
         """Moves slots that came from other groups to the client's own registration, if nothing depends on the
         former one any more."""
         own, former = self.own, self._context.former_numbers
-        surplus = len(self.moved_in) - MOVED_KEPT_MAX
+        are_too_many = len(self.moved_in) > MOVED_KEPT_MAX
         for slot, moved in list(self.moved_in.items()):
             if moved.state is _READY:
-                if (surplus <= 0 and moved.is_wanted(now_ms)) or moved.is_in_use:
+                moved.is_surplus = moved.is_surplus or are_too_many
+                if (not moved.is_surplus and moved.is_wanted(now_ms)) or moved.is_in_use:
                     continue
                 # Under a number that the slot knows already, new commands would count as former ones.
                 is_used = own.number == moved.number or (slot in former and own.number in former[slot])
@@ -396,7 +399,6 @@ class GroupSession(Pace):
                     continue
             elif not moved.is_over:
                 continue
-            surplus -= 1
             del self.moved_in[slot]
             for call in moved.remove(slot):
                 own.add(call)

@@ -124,8 +124,10 @@ class Registration:
         "active",
         "count",
         "group",
+        "has_returned",
         "is_moving",
         "is_shared",
+        "is_surplus",
         "keepalive_ms",
         "lease",
         "number",
@@ -156,6 +158,11 @@ class Registration:
         self.is_shared = False
         """Whether the group may count the slot's commands under the client's own registration there. It does
         if that has the same number, and the session had no row in the slot when that moved."""
+        self.has_returned = False
+        """Whether the slot has come to a group in which the client's own registration has the same number. If
+        it brought a row, the group refuses that registration in the slot for good."""
+        self.is_surplus = False
+        """Whether it is not to be kept while idle, because too many slots have moved."""
         self.suspect_ms = 0
         """When to check next whether the lease is being confirmed."""
         self.active: dict[int, Pipeline] = {}
@@ -231,7 +238,9 @@ class Registration:
         source, pipeline = self._source, self.pipelines.get(self.slot)
         if source is None or pipeline is None or not pipeline.has_row:
             return False
-        if source.state is not _READY or source.number != self.number or not source.holds_or_waits:
+        if source.state is not _READY or source.number != self.number:
+            return False
+        if not self.has_returned and not source.holds_or_waits:
             return False
         self._wanted_until_ms = now_ms + self._context.settings.idle_ms
         return True

@@ -47,6 +47,12 @@ class Lease:
         self.is_alive = True
         self.left_at = 0
         """The first version of the map by which a keepalive is confirmed."""
+        self.barred: set[int] = set()
+        """Slots that it can never use, since they came with a row under its number."""
+
+    def serves(self, slot: int, number: int) -> bool:
+        """Whether it is the one that its client means by this number, in a slot without a row."""
+        return self.number == number and slot not in self.barred
 
 
 class Cell(ModelGroup):
@@ -134,6 +140,9 @@ class MovingCluster(ModelCluster):
                 cell.leases[number] = Lease(0, register, self.now_ms)
                 target.leases.append(cell.leases[number])
         cell.used = {used: number for used, number in cell.used.items() if cell.leases[number].is_alive}
+        for slot, used, session_id in cell.used:
+            if session_id in target.own and target.own[session_id].number == used:
+                target.own[session_id].barred.add(slot)
         cell.own.clear()
         cell.owner = target
         cell.epoch += 1
@@ -247,7 +256,7 @@ class MovingCluster(ModelCluster):
         if known is not None:
             return known if cell.leases[known].is_alive else None
         own = cell.owner.own.get(session_id)
-        if own is None or not own.is_alive or own.number != number:
+        if own is None or not own.is_alive or not own.serves(slot, number):
             return None
         if own not in cell.own:
             register = Register((len(cell.leases) + 1).to_bytes(16, "big"), 1, SESSION_TIMEOUT_MS_MAX)
@@ -282,7 +291,7 @@ class MovingCluster(ModelCluster):
         if known is not None:
             return self.cell_of[slot].leases[known]
         own = owner.own.get(session_id)
-        return own if own is not None and own.number == number else None
+        return own if own is not None and own.serves(slot, number) else None
 
     def _end(self, group: MovingGroup, end: EndSession) -> bytes:
         if end.slot != GROUP_SLOT and self.cell_of[end.slot].owner is not group:

@@ -20,6 +20,7 @@ from quorate.primitives.map_machine import Op as MapOp
 from quorate.primitives.reference import Reference
 from quorate.router.session.calls import Call
 from quorate.router.session.connections import REFRESH_MS
+from quorate.router.session.groups import MOVED_KEPT_MAX
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES
@@ -222,6 +223,14 @@ def test_a_client_keeps_its_lock_when_a_slot_returns_that_left_before_its_first_
     assert lease.clock.is_alive(driver.now_ms) and not driver.lost
 
 
+def stay_beside(driver: Driver, ref: Reference, ms: int) -> None:
+    """Keeps the client registered in the group of a lock for this long, without holding anything."""
+    end_ms = driver.now_ms + ms
+    while driver.now_ms < end_ms:
+        driver.wait(driver.query(ref, LockQuery.HOLDER, []))
+        driver.pass_ms(50)
+
+
 @pytest.mark.parametrize("away_ms", range(2500, 6001, 250))
 @pytest.mark.parametrize("earlier", [1, 3])
 def test_a_slot_that_returns_after_a_long_time_costs_a_lock_only_while_the_clients_row_there_expires(
@@ -235,10 +244,7 @@ def test_a_slot_that_returns_after_a_long_time_costs_a_lock_only_while_the_clien
         driver.wait(add(driver, other))
     cluster.move(cell, next_group(cell))
     driver.wait(driver.query(other, CounterQuery.GET, []))
-    back_ms = driver.now_ms + away_ms
-    while driver.now_ms < back_ms:
-        driver.wait(driver.query(ref, LockQuery.HOLDER, []))
-        driver.pass_ms(50)
+    stay_beside(driver, ref, away_ms)
     _, lease = acquired(driver, ref)
     has_expired = not any(one.is_alive for one in cell.leases.values())
     assert has_expired == (away_ms > 4000) or 3500 <= away_ms <= 4500
@@ -249,6 +255,41 @@ def test_a_slot_that_returns_after_a_long_time_costs_a_lock_only_while_the_clien
         assert lease.clock.is_alive(driver.now_ms) and not driver.lost
     own = cluster.lease_of(driver.core.session_id, home.id, lease.clock.number, GROUP_SLOT)
     assert lease.clock.is_alive(driver.now_ms) == (own is not None and own.is_alive), "the group agrees"
+
+
+def test_a_client_keeps_its_lock_when_a_slot_returns_for_the_second_time() -> None:
+    driver, ref, other = a_slot_beside_a_lock()
+    cluster, cell, home = driver.cluster, cell_of(driver, other), cell_of(driver, ref).owner
+    driver.wait(add(driver, other))
+    for target in (next_group(cell), home.id, next_group(cell)):
+        cluster.move(cell, target)
+        driver.wait(add(driver, other))
+    stay_beside(driver, ref, 3 * SHORT.idle_ms)
+    _, lease = acquired(driver, ref)
+    cluster.move(cell, home.id)
+    driver.wait(add(driver, other))
+    assert number(driver, other) == 6
+    assert lease.clock.is_alive(driver.now_ms) and not driver.lost
+
+
+def test_a_client_keeps_its_lock_when_more_slots_leave_and_return_than_it_keeps_alive() -> None:
+    cluster = MovingCluster(groups=2, cells=4)
+    cluster.moving[GroupId(2)].revision = 100_000  # The groups give different session numbers.
+    driver = Driver(cluster, settings=SHORT)
+    ref, counters = lock("l"), [counter(f"c{at}") for at in range(5 * MOVED_KEPT_MAX)]
+    _, lease = acquired(driver, ref)
+    driver.wait(*(add(driver, at) for at in counters))
+    home = cell_of(driver, ref).owner
+    cell = next(one for one in cluster.cells if one.owner is home and one is not cell_of(driver, ref))
+    moved = [at for at in counters if cell_of(driver, at) is cell]
+    assert len({at.primitive.slot for at in moved}) > MOVED_KEPT_MAX
+    cluster.move(cell, 3 - home.id)
+    driver.wait(add(driver, moved[0]))
+    driver.pass_ms(3 * SHORT.timeout_ms)
+    cluster.move(cell, home.id)
+    answers = driver.wait(*(add(driver, at) for at in moved[1:]))
+    assert {_NUMBER.unpack(answer.result)[0] for answer in answers} == {2}
+    assert lease.clock.is_alive(driver.now_ms) and not driver.lost
 
 
 def test_a_lease_is_confirmed_in_the_gaps_between_many_moves() -> None:
