@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorate.primitives.errors import ProtocolError, QuorateError
+from quorate.primitives.errors import PermissionDenied, ProtocolError, QuorateError
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.router.connection import Connection, Role, State
 from quorate.router.session.calls import Call
@@ -192,12 +192,16 @@ class Routes:
 
     @property
     def fatal_error(self) -> QuorateError | None:
-        """Why no address can ever work: every given one belongs to another protocol or refused for good."""
+        """Why no address can ever work: every given one belongs to another protocol or refused for good. A
+        denial goes first, as it does for calls that began before the last refusal."""
         if self.was_up:
             return None
         errors = [error for address in self._seeds if (error := self._endpoints[address].error) is not None]
         if len(errors) < len(self._seeds):
             return None
+        for error in errors:
+            if isinstance(error, PermissionDenied):
+                return error
         return errors[0] if len(errors) == 1 else ProtocolError("; ".join(map(str, errors)))
 
     @property

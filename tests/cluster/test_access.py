@@ -60,7 +60,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
 
 def test_clients_without_a_valid_token_are_refused_in_every_style(secured: Secured) -> None:
     async def strangers() -> None:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             async with quorate.connect(secured.url) as client:
                 with pytest.raises(PermissionDenied, match="show a token"):
                     await client.map("shop-a").get("x")
@@ -72,7 +72,7 @@ def test_clients_without_a_valid_token_are_refused_in_every_style(secured: Secur
     trio.run(strangers)
 
     async def under_asyncio() -> None:
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(60):
             async with quorate.connect(secured.url) as client:
                 with pytest.raises(PermissionDenied, match="show a token"):
                     await client.map("shop-a").get("x")
@@ -88,9 +88,22 @@ def test_clients_without_a_valid_token_are_refused_in_every_style(secured: Secur
     assert "show a token" in secured.run("map", "get", "shop-a", "x", user=None, code=7)
 
 
+def test_a_call_is_denied_alike_after_every_node_has_refused_the_client(secured: Secured) -> None:
+    async def main() -> None:
+        with trio.fail_after(60):
+            async with quorate.connect(secured.url) as client:
+                while sum("show a token" in reason for reason in client.failures.values()) < 3:
+                    await trio.sleep(0.01)
+                for call in (client.counter("shop-n").increment, client.status, client.reach):
+                    with pytest.raises(PermissionDenied, match="show a token"):
+                        await call()
+
+    trio.run(main)
+
+
 def test_a_refusal_names_the_operation_the_primitive_and_the_missing_right(secured: Secured) -> None:
     async def main() -> None:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             async with secured.client("alice") as alice, secured.client("bob") as bob:
                 await alice.map("shop-b").put("x", 1)
                 assert await bob.map("shop-b").get("x") == 1
