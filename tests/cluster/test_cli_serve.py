@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import signal
 import socket
-import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -15,6 +14,7 @@ import pytest
 from quorate.bench.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port, quorate
 from tests.helpers.nodeprocess import refused
+from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -142,15 +142,10 @@ def test_a_file_where_the_directory_should_be_is_named(start: Start, tmp_path: P
     assert str(tmp_path / "data") in refused(start(alone(tmp_path / "data", free_port(1))))
 
 
-def refused_of(first: NodeProcess, second: NodeProcess, seconds: float = 20.0) -> str:
+def refused_of(first: NodeProcess, second: NodeProcess) -> str:
     """The message of the node that gives up; which of the two it is depends on the order of their starts."""
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        for node in (first, second):
-            if node.process.poll() is not None:
-                return refused(node)
-        time.sleep(0.02)
-    raise AssertionError("both go on")
+    wait_until(lambda: (first.process.poll(), second.process.poll()) != (None, None))
+    return refused(second if first.process.poll() is None else first)
 
 
 def test_nodes_with_different_cluster_lists_do_not_form_a_cluster(start: Start, tmp_path: Path) -> None:

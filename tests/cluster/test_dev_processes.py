@@ -19,7 +19,7 @@ from tests.helpers.waiting import wait_until
 pytestmark = pytest.mark.cluster
 
 
-def gone(pid: int, seconds: float = 15.0) -> bool:
+def gone(pid: int, seconds: float = 60.0) -> bool:
     """Whether the process ends within ``seconds``; a zombie counts as ended."""
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:

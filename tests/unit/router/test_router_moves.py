@@ -157,8 +157,8 @@ def test_a_client_keeps_what_it_holds_and_awaits_in_a_group_when_another_slot_le
     assert [answer and answer.code for answer in answers] == [Code.OK, Code.OK], "the group agrees"
 
 
-def a_slot_beside_a_lock() -> tuple[Driver, Reference, Reference]:
-    """A client, a lock, and a counter in another slot of the lock's group. The client has used neither."""
+def a_newcomer() -> tuple[Driver, Reference, list[Reference]]:
+    """A client that has only read a lock and counters, which another one has created."""
     cluster = MovingCluster()
     founder = Driver(cluster, seed=1)
     ref, counters = lock("l"), [counter(f"c{at}") for at in range(30)]
@@ -167,6 +167,13 @@ def a_slot_beside_a_lock() -> tuple[Driver, Reference, Reference]:
     driver = Driver(cluster, settings=SHORT)
     driver.now_ms = founder.now_ms
     driver.wait(*(driver.query(at, CounterQuery.GET, []) for at in counters))
+    driver.wait(driver.query(ref, LockQuery.HOLDER, []))
+    return driver, ref, counters
+
+
+def a_slot_beside_a_lock() -> tuple[Driver, Reference, Reference]:
+    """A client, a lock, and a counter in another slot of the lock's group. The client has used neither."""
+    driver, ref, counters = a_newcomer()
     cell = cell_of(driver, ref)
     beside = (at for at in counters if cell_of(driver, at).owner is cell.owner)
     return driver, ref, next(at for at in beside if cell_of(driver, at) is not cell)
@@ -383,15 +390,8 @@ def a_lock_under_a_shared_number() -> tuple[Driver, Held, Reference]:
     """A client has the same number in two groups. The slot of a lock moves from one to the other before the
     client has a row in it, so the group counts the lock under the client's own registration. Also returns a
     counter of that group."""
-    cluster = MovingCluster()
-    founder = Driver(cluster, seed=1)
-    ref, counters = lock("l"), [counter(f"c{at}") for at in range(30)]
-    founder.wait(founder.command(ref, LockOp.TRY_ACQUIRE, []), *(add(founder, at) for at in counters))
-    founder.run(lambda: founder.core.end_sessions(founder.now_ms))
-    driver = Driver(cluster, settings=SHORT)
-    driver.now_ms = founder.now_ms
-    driver.wait(*(driver.query(at, CounterQuery.GET, []) for at in counters))
-    driver.wait(driver.query(ref, LockQuery.HOLDER, []))
+    driver, ref, counters = a_newcomer()
+    cluster = driver.cluster
     cell = cell_of(driver, ref)
     home, target = cell.owner, cluster.moving[GroupId(next_group(cell))]
     of_home = next(at for at in counters if cell_of(driver, at).owner is home)

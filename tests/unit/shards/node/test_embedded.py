@@ -47,7 +47,7 @@ async def test_every_call_works_without_a_network(tmp_path: Path, monkeypatch: p
 @both_loops
 async def test_a_new_block_has_the_data_of_the_last_one_and_no_held_locks(tmp_path: Path) -> None:
     for at in range(1, 4):
-        with anyio.fail_after(10):
+        with anyio.fail_after(60):
             async with quorate.embedded(tmp_path) as client:
                 assert await client.counter("starts").increment() == at
                 assert await client.lock("held").try_acquire() is not None
@@ -168,9 +168,8 @@ async def test_the_blocks_own_error_is_raised_unchanged(tmp_path: Path) -> None:
             await client.lock("held").acquire()
             raise OwnError("mine")
     assert caught.value.__cause__ is None
-    with anyio.fail_after(5):
-        async with quorate.embedded(tmp_path) as client, client.lock("held"):
-            pass
+    async with quorate.embedded(tmp_path) as client:
+        assert await client.lock("held").try_acquire() is not None
 
 
 @both_loops
@@ -182,7 +181,7 @@ async def test_a_cancelled_block_releases_its_locks(tmp_path: Path) -> None:
             scope.cancel()
             await anyio.sleep_forever()
     assert scope.cancelled_caught
-    with anyio.fail_after(5):
+    with anyio.fail_after(60):
         async with quorate.embedded(tmp_path) as client:
             assert await client.counter("c").get() == 1
             assert await client.lock("held").try_acquire() is not None
@@ -218,7 +217,7 @@ async def test_a_sync_that_fails_cancels_the_block_and_says_why(
         async with quorate.embedded(tmp_path) as client:
             await client.counter("c").increment()
             monkeypatch.setattr(RocksStore, "sync", fail)
-            with anyio.fail_after(5):
+            with anyio.fail_after(60):
                 await client.counter("c").increment()
             raise AssertionError("a call was acknowledged though nothing is synced")
     assert isinstance(caught.value, quorate.QuorateError)

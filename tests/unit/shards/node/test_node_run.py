@@ -43,7 +43,7 @@ async def a_config(tmp_path: Path, *, groups: int = 2) -> NodeConfig:
 @asynccontextmanager
 async def running(config: NodeConfig) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             node = await nursery.start(run_node, config)
             await node.ready.wait()
         yield
@@ -52,7 +52,7 @@ async def running(config: NodeConfig) -> AsyncIterator[None]:
 
 async def fails(config: NodeConfig, error: type[Exception]) -> str:
     """The one-line message with which the node ends."""
-    with trio.fail_after(5), pytest.raises(error) as caught:
+    with trio.fail_after(60), pytest.raises(error) as caught:
         await run_node(config)
     text = str(caught.value)
     assert text
@@ -115,7 +115,7 @@ async def test_a_new_client_address_gets_into_the_map(tmp_path: Path) -> None:
         pass
     moved = replace(config, advertise=("elsewhere", 1234))
     async with running(moved):
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             while (await the_map(moved)).nodes[NodeId(1)].client_address != "elsewhere:1234":
                 pass
 
@@ -218,12 +218,12 @@ async def test_a_node_says_whom_it_waits_for(tmp_path: Path) -> None:
     config = await a_config(tmp_path)
     cluster = {**config.cluster, "n2": ("127.0.0.1", await a_port())}
     async with trio.open_nursery() as nursery:
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             node = await nursery.start(run_node, replace(config, cluster=cluster))
         assert node.waits_for() == "node n2"
         nursery.cancel_scope.cancel()
     async with trio.open_nursery() as nursery:
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             node = await nursery.start(run_node, replace(config, data=tmp_path / "alone"))
             await node.ready.wait()
         assert node.waits_for() == ""

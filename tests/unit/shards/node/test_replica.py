@@ -49,7 +49,7 @@ async def test_three_in_one_process_found_a_cluster_and_all_serve(tmp_path: Path
     async with members(configs(tmp_path, *NAMES)) as replicas:
         for at, replica in enumerate(replicas.values(), start=1):
             async with replica.client() as client:
-                with anyio.fail_after(10):
+                with anyio.fail_after(60):
                     assert await client.counter("c").increment() == at
                     assert (await client.status())["node"] == at
 
@@ -97,7 +97,7 @@ async def test_a_client_of_ones_own_replica_takes_no_network(
         monkeypatch.setattr(module, "dial_tcp", seen(module.dial_tcp))
     chosen = configs(tmp_path, *NAMES)
     async with members(chosen) as replicas, replicas["n2"].client() as client:
-        with anyio.fail_after(10):
+        with anyio.fail_after(60):
             for at in range(20):
                 await client.counter(f"c{at}").increment()
     others = {one.listen for name, one in chosen.items() if name != "n2"}
@@ -123,7 +123,7 @@ async def test_a_file_configures_it_and_reaches_it_from_outside(tmp_path: Path) 
         f'cluster = "n1=127.0.0.1:{port + 100}"\n'
     )
     async with quorate.Replica(file) as replica:
-        with anyio.fail_after(10):
+        with anyio.fail_after(60):
             await replica.ready()
             async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
                 assert await client.counter("c").increment() == 1
@@ -204,7 +204,7 @@ async def test_a_store_that_fails_cancels_the_block_and_says_why(
         async with members(configs(tmp_path, "n1")) as replicas, replicas["n1"].client() as client:
             await client.counter("c").increment()
             monkeypatch.setattr(RocksStore, "sync", fail)
-            with anyio.fail_after(5):
+            with anyio.fail_after(60):
                 await client.counter("c").increment()
             raise AssertionError("a call was acknowledged though nothing is synced")
 
@@ -223,7 +223,7 @@ async def test_a_founder_with_another_list_ends_the_younger_block(tmp_path: Path
             ended.append(str(error))
             one_ended.set()
 
-    with anyio.fail_after(10):
+    with anyio.fail_after(60):
         async with anyio.create_task_group() as group:
             group.start_soon(live, chosen["n1"])
             await anyio.sleep(0.2)

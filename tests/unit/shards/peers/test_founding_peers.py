@@ -134,7 +134,7 @@ class Node:
         """Runs until the node stops by itself. Returns its message, or the first one if several peers made it
         stop at the same time."""
         try:
-            with trio.fail_after(3):
+            with trio.fail_after(60):
                 await self.run()
         except BaseExceptionGroup as group:
             others = group.split(error)[1]

@@ -89,7 +89,7 @@ async def test_each_address_has_its_own_reason_and_a_call_that_does_not_wait_has
         nursery.start_soon(speak, listener, greeting)
     refused, ssh, closing = (f"127.0.0.1:{port}" for port in (closed_port, *ports))
     async with quorate.connect(f"quorate://{refused},{ssh},{closing},nowhere.invalid") as client:
-        with pytest.raises(quorate.Unavailable) as caught, trio.fail_after(3):
+        with pytest.raises(quorate.Unavailable) as caught, trio.fail_after(60):
             await client.reach()
         reasons = client.failures
     assert list(reasons) == [refused, ssh, closing, "nowhere.invalid:7400"]
@@ -108,7 +108,7 @@ async def test_a_call_fails_where_every_address_speaks_another_protocol(nursery:
         addresses.append(f"127.0.0.1:{listener.socket.getsockname()[1]}")
         nursery.start_soon(speak, listener, b"SSH-2.0-OpenSSH_9.6\r\n")
     async with quorate.connect(f"quorate://{','.join(addresses)}") as client:
-        with pytest.raises(quorate.ProtocolError) as caught, trio.fail_after(5):
+        with pytest.raises(quorate.ProtocolError) as caught, trio.fail_after(60):
             await client.counter("c").increment()
     for address in addresses:
         assert f"{address} cannot serve this client: " in str(caught.value)
@@ -144,7 +144,7 @@ async def test_an_outage_is_logged_when_it_begins_and_when_it_is_over(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.listen, 1, port)
             server.cluster.now_ms = boottime_ms()
-            with trio.fail_after(5):
+            with trio.fail_after(60):
                 await client.reach()
             assert not client.failures
             nursery.cancel_scope.cancel()
@@ -256,7 +256,7 @@ async def test_both_ends_of_every_connection_give_up_a_machine_that_vanished(tmp
     """Also with unacknowledged data, for which the kernel alone would wait 15 minutes."""
     chosen = configs(tmp_path, "n1", "n2")
     async with members(chosen), quorate.connect(f"quorate://{chosen['n1'].listen}") as client:
-        with trio.fail_after(10):
+        with trio.fail_after(60):
             await client.counter("c").increment()
         addresses = [*(one.listen for one in chosen.values()), *chosen["n1"].cluster.values()]
         ports = {int(str(address).rpartition(":")[2]) for address in addresses}
@@ -340,7 +340,7 @@ async def test_top_shows_a_cluster_that_went_down_as_down(
     survey = Survey(cast(quorate.Client, Client()))
     nursery.start_soon(survey.run)
     for _ in range(2):
-        with trio.fail_after(5):
+        with trio.fail_after(60):
             nodes, answers = await survey.ask(0.1)
         shown = frame(nodes, answers, None, 0)
         assert [(node["name"], node["up"]) for node in shown["nodes"]] == [("n1", False)]

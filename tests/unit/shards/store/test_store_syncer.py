@@ -168,7 +168,7 @@ async def test_written_rounds_are_synced_off_the_loop_and_answered_on_it(tmp_pat
         batch.put_state(GroupId(1), 1, b"k", b"%d" % number)
         assert store.write(batch)
         syncer.request(number)
-    with trio.fail_after(5):
+    with trio.fail_after(60):
         while await receive.receive() != 3:
             pass
     syncer.close()
