@@ -10,6 +10,8 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any, Final
 
+import trio
+
 from quorate.ops.arguments import Flag, NodeName, Seconds
 from quorate.ops.commands.changes import changing_slowly, wait_until
 from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
@@ -25,6 +27,7 @@ from quorate.shards.system.state import LEVEL_OF_CHANGES
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 
+_LOOK_S: Final = 0.1
 _PORT_MIN: Final = 1024
 _PORT_MAX: Final = 65535
 _HOST: Final = "HOST"
@@ -68,6 +71,10 @@ async def add(name: str | None = None, /, *, host: str | None = None, common: Co
         check_node_name(name)
     async with reading(common) as client:
         cluster = await administer(client, "cluster")
+        # A node that was restored from a backup tells its addresses a moment after its first start.
+        while not all(node["client"] for node in cluster["nodes"]):
+            await trio.sleep(_LOOK_S)
+            cluster = await administer(client, "cluster")
     nodes = cluster["nodes"]
     names = {node["name"] for node in nodes}
     if name in names:

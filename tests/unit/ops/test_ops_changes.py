@@ -230,6 +230,20 @@ async def test_the_command_for_another_node_is_accepted_by_serve_and_names_free_
             assert len({port, port + 1, listen.port, peer.port}) == 4
 
 
+async def test_adding_a_node_waits_until_a_restored_one_has_told_its_addresses(
+    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster = Cluster(1)
+    told = dict(cluster.nodes[0])
+    cluster.nodes[0] |= {"client": "", "peer": ""}
+    enter(cluster)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(member.add)
+        await trio.sleep(0.5)
+        cluster.nodes[0] |= told
+    assert capsys.readouterr().out.endswith("--join 127.0.0.1:7501\n")
+
+
 async def test_a_node_that_others_cannot_join_is_named(
     enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
