@@ -98,7 +98,7 @@ def _leaderless(status: Mapping[str, Any]) -> Sequence[int]:
 
 
 def _is_final(status: Mapping[str, Any]) -> bool:
-    """Whether all groups have leaders, or so many nodes are down that nobody should wait for an election."""
+    """Whether the command stops asking: all groups have leaders, or at least half of the nodes are down."""
     nodes = status["nodes"]
     is_led = status["ready"] and not _leaderless(status)
     return is_led or 2 * sum(node["connected"] for node in nodes) <= len(nodes)

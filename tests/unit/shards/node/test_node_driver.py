@@ -176,7 +176,7 @@ async def test_an_earlier_deadline_after_a_wake_up_is_kept(autojump_clock: trio.
 async def test_a_busy_engine_lets_other_tasks_run() -> None:
     rig = Rig()
     rig.engine.idle_ms = 0
-    with trio.fail_after(60):
+    with trio.fail_after(2):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(rig.driver.run, rig.said)
             for _ in range(10):

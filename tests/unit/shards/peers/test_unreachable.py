@@ -89,7 +89,7 @@ async def test_each_address_has_its_own_reason_and_a_call_that_does_not_wait_has
         nursery.start_soon(speak, listener, greeting)
     refused, ssh, closing = (f"127.0.0.1:{port}" for port in (closed_port, *ports))
     async with quorate.connect(f"quorate://{refused},{ssh},{closing},nowhere.invalid") as client:
-        with pytest.raises(quorate.Unavailable) as caught, trio.fail_after(60):
+        with pytest.raises(quorate.Unavailable) as caught, trio.fail_after(3):
             await client.reach()
         reasons = client.failures
     assert list(reasons) == [refused, ssh, closing, "nowhere.invalid:7400"]
@@ -108,7 +108,7 @@ async def test_a_call_fails_where_every_address_speaks_another_protocol(nursery:
         addresses.append(f"127.0.0.1:{listener.socket.getsockname()[1]}")
         nursery.start_soon(speak, listener, b"SSH-2.0-OpenSSH_9.6\r\n")
     async with quorate.connect(f"quorate://{','.join(addresses)}") as client:
-        with pytest.raises(quorate.ProtocolError) as caught, trio.fail_after(60):
+        with pytest.raises(quorate.ProtocolError) as caught, trio.fail_after(5):
             await client.counter("c").increment()
     for address in addresses:
         assert f"{address} cannot serve this client: " in str(caught.value)
@@ -144,7 +144,7 @@ async def test_an_outage_is_logged_when_it_begins_and_when_it_is_over(
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.listen, 1, port)
             server.cluster.now_ms = boottime_ms()
-            with trio.fail_after(60):
+            with trio.fail_after(5):
                 await client.reach()
             assert not client.failures
             nursery.cancel_scope.cancel()
@@ -340,7 +340,7 @@ async def test_top_shows_a_cluster_that_went_down_as_down(
     survey = Survey(cast(quorate.Client, Client()))
     nursery.start_soon(survey.run)
     for _ in range(2):
-        with trio.fail_after(60):
+        with trio.fail_after(5):
             nodes, answers = await survey.ask(0.1)
         shown = frame(nodes, answers, None, 0)
         assert [(node["name"], node["up"]) for node in shown["nodes"]] == [("n1", False)]
