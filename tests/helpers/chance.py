@@ -1,5 +1,6 @@
-"""How often tests of chance try: a few times in ``make test``, more often on demand.
+"""The seed of a run, and how many seeds the tests of chance try.
 
+``QUORATE_TEST_SEED=7 make test`` gives clusters another salt, and tests other random numbers.
 ``QUORATE_TEST_TIMES=5 make test-fast ARGS=tests/simulation`` runs five times as many seeds.
 """
 
@@ -8,4 +9,7 @@ from __future__ import annotations
 import os
 from typing import Final
 
+SEED: Final = int(os.environ.get("QUORATE_TEST_SEED", "0"))
+"""Every test and helper process that needs random numbers derives them from this or from a seed of its own.
+The report of a failed test shows it."""
 TIMES: Final = int(os.environ.get("QUORATE_TEST_TIMES", "1"))
