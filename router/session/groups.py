@@ -357,7 +357,9 @@ class GroupSession(Pace):
         moved.inherit(now_ms, source)
         self.moved_in[slot] = moved
         own, pipeline = self.own, moved.pipelines.get(slot)
-        moved.has_returned = source.has_returned or own.number == moved.number
+        moved.barred_in = [one for one in source.barred_in if one is not own]
+        if own.number == moved.number:
+            moved.barred_in.append(own)
         moved.is_shared = own.number == moved.number and pipeline is not None and not pipeline.has_row
         if moved.is_shared and (own.state is _REGISTERING or own.state is _LEAVING):
             self._end_shared()  # The request that ends the number is under way.

@@ -122,9 +122,9 @@ class Registration:
         "_source",
         "_wanted_until_ms",
         "active",
+        "barred_in",
         "count",
         "group",
-        "has_returned",
         "is_moving",
         "is_shared",
         "is_surplus",
@@ -158,9 +158,9 @@ class Registration:
         self.is_shared = False
         """Whether the group may count the slot's commands under the client's own registration there. It does
         if that has the same number, and the session had no row in the slot when that moved."""
-        self.has_returned = False
-        """Whether the slot has come to a group in which the client's own registration has the same number. If
-        it brought a row, the group refuses that registration in the slot for good."""
+        self.barred_in: list[Registration] = []
+        """The client's own registrations that had the same number when the slot came to their group. If it
+        brought a row, the group refuses that registration in the slot for good."""
         self.is_surplus = False
         """Whether it is not to be kept while idle, because too many slots have moved."""
         self.suspect_ms = 0
@@ -232,18 +232,21 @@ class Registration:
         """Whether the slot should keep this registration although it is idle. The client may hold something
         under the same number in the group that the slot came from. If the slot returned there before an
         abandoned row has expired, its commands could not begin anew under that number, so the client would
-        have to give that up."""
+        have to give that up. A registration that is barred from the slot can never begin anew there."""
         if now_ms < self._wanted_until_ms:
             return True
         source, pipeline = self._source, self.pipelines.get(self.slot)
         if source is None or pipeline is None or not pipeline.has_row:
             return False
-        if source.state is not _READY or source.number != self.number:
-            return False
-        if not self.has_returned and not source.holds_or_waits:
+        is_barred = any(own.uses(self.number) for own in self.barred_in)
+        if not is_barred and not (source.uses(self.number) and source.holds_or_waits):
             return False
         self._wanted_until_ms = now_ms + self._context.settings.idle_ms
         return True
+
+    def uses(self, number: int) -> bool:
+        """Whether the registration is alive under this number."""
+        return self.state is _READY and self.number == number
 
     @property
     def holds_or_waits(self) -> bool:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import nullcontext
 from functools import partial
-from itertools import count
 from typing import Any
 
 import pytest
@@ -13,7 +13,9 @@ import trio
 import quorate
 from quorate.ops.common import administer
 from quorate.router.session.settings import SessionSettings
+from quorate.router.slots import slot_of_name
 from quorate.testing import cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 GROUPS = 4
@@ -97,7 +99,7 @@ def hashes_agree(status: Mapping[str, Any]) -> bool:
 async def test_clients_notice_nothing_while_all_slots_change_their_groups() -> None:
     async with cluster(groups=GROUPS) as running:
         stage = Stage(running.url)
-        with trio.fail_after(120):
+        with trio.fail_after(2 * GUARD_S):
             async with trio.open_nursery() as nursery:
                 await nursery.start(stage.watch)
                 nursery.start_soon(stage.write)
@@ -119,41 +121,47 @@ async def test_clients_notice_nothing_while_all_slots_change_their_groups() -> N
         assert stage.tokens == sorted(set(stage.tokens))
 
 
+@pytest.mark.parametrize("has_used_both_groups", [False, True])
 async def test_a_client_keeps_its_lock_when_a_slot_returns_in_which_its_session_has_expired(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, has_used_both_groups: bool
 ) -> None:
+    """New groups give their first client the same number, so the slot may meet its own number abroad."""
     soon_idle = partial(SessionSettings, idle_ms=2000)
     monkeypatch.setattr("quorate.router.client.client.SessionSettings", soon_idle)
     async with cluster(1, groups=2) as running, quorate.connect(running.url, session_timeout=5) as client:
+        home, away = 1, 2
+        shard_map = await client.shard_map()
 
-        async def place(name: str) -> Mapping[str, int]:
-            return (await client.admin("primitive-info", name))["partitions"][0]
+        def names_in(group: int) -> Iterator[tuple[int, str]]:
+            """Names that lie in the group, each in another slot."""
+            found = {slot_of_name(shard_map.salt, "", f"name-{at}"): f"name-{at}" for at in range(100)}
+            return ((slot, name) for slot, name in found.items() if shard_map.group(slot) == group)
 
-        async def move(name: str, group: int) -> None:
-            slot = (await place(name))["slot"]
+        async def move(group: int) -> None:
             await administer(client, "slot-move", group, slot, slot)
             await wait_for_moves(client)
 
-        async def groups_with_session() -> set[int]:
+        async def numbers() -> dict[int, int]:
+            """The client's number in each group where it has a session."""
             await lock.holder()  # The client stays registered where the lock is.
-            return {one["group"] for one in await administer(client, "session", client.session.id)}
+            rows = await administer(client, "session", client.session.id)
+            return {row["group"]: row["number"] for row in rows}
 
-        with trio.fail_after(120):
+        with trio.fail_after(2 * GUARD_S):
             await client.admin("pause", True)
-            lock = client.lock("held")
+            (_, of_lock), (slot, of_counter), *_ = names_in(home)
+            lock, counter = client.lock(of_lock), client.counter(of_counter)
             await (await lock.acquire()).release()
-            home = await place("held")
-            for number in count():
-                counter = client.counter(f"counter-{number}")
-                await counter.increment()
-                found = await place(counter.name)
-                if found["group"] == home["group"] and found["slot"] != home["slot"]:
-                    break
-            away = 3 - home["group"]
-            await move(counter.name, away)
-            while away in await groups_with_session():
+            await counter.increment()
+            abroad = client.lock(next(names_in(away))[1])
+            async with abroad if has_used_both_groups else nullcontext():
+                found = await numbers()
+                assert found.get(away) == (found[home] if has_used_both_groups else None)
+                await move(away)
+                assert await counter.get() == 1  # The client has followed the slot.
+            while away in await numbers():
                 await trio.sleep(0.05)
             async with lock as grant:
-                await move(counter.name, home["group"])
+                await move(home)
                 assert [await counter.increment() for _ in range(3)] == [2, 3, 4]
                 assert not grant.lost

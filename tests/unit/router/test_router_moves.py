@@ -279,6 +279,49 @@ def test_a_client_keeps_its_lock_when_a_slot_returns_for_the_second_time() -> No
     assert lease.clock.is_alive(driver.now_ms) and not driver.lost
 
 
+def a_slot_that_meets_its_number() -> tuple[Driver, Reference, Reference, Reference]:
+    """A counter's slot has moved to a group that gave the client the same number as the slot's first group.
+    Returns the client, a lock of the first group, that counter, and a counter of the second group."""
+    driver, ref, counters = a_newcomer()
+    cluster, home = driver.cluster, cell_of(driver, ref).owner
+    beside = (at for at in counters if cell_of(driver, at).owner is home)
+    other = next(at for at in beside if cell_of(driver, at) is not cell_of(driver, ref))
+    target = cluster.moving[GroupId(next_group(cell_of(driver, other)))]
+    of_target = next(at for at in counters if cell_of(driver, at).owner is target)
+    home.revision = target.revision = 1000
+    driver.wait(add(driver, other), add(driver, of_target))
+    assert home.own[driver.core.session_id].number == target.own[driver.core.session_id].number
+    cluster.move(cell_of(driver, other), target.id)
+    driver.wait(add(driver, other))
+    return driver, ref, other, of_target
+
+
+def test_an_idle_slot_expires_although_its_new_group_once_gave_the_client_the_same_number() -> None:
+    driver, ref, other, _ = a_slot_that_meets_its_number()
+    cell = cell_of(driver, other)
+    stay_beside(driver, ref, 3 * SHORT.idle_ms)
+    assert not any(one.is_alive for one in cell.leases.values())
+    _, lease = acquired(driver, ref)
+    driver.cluster.move(cell, cell_of(driver, ref).owner.id)
+    driver.wait(add(driver, other))
+    assert number(driver, other) == 4
+    assert lease.clock.is_alive(driver.now_ms) and not driver.lost
+
+
+def test_a_client_loses_nothing_when_a_slot_returns_to_another_group_that_gave_the_same_number() -> None:
+    driver, _, other, of_target = a_slot_that_meets_its_number()
+    cell = cell_of(driver, other)
+    target, lease = cell.owner, driver.core.slot_lease(of_target.primitive.slot)
+    lease.hold()
+    driver.cluster.move(cell, next_group(cell))
+    driver.wait(add(driver, other))
+    driver.pass_ms(4 * SHORT.idle_ms)
+    driver.cluster.move(cell, target.id)
+    driver.wait(add(driver, other))
+    assert number(driver, other) == 5
+    assert lease.clock.is_alive(driver.now_ms) and not driver.lost
+
+
 def test_a_client_keeps_its_lock_when_more_slots_leave_and_return_than_it_keeps_alive() -> None:
     cluster = MovingCluster(groups=2, cells=4)
     cluster.moving[GroupId(2)].revision = 100_000  # The groups give different session numbers.
