@@ -135,6 +135,7 @@ class SimPlatform:
         self.network: Final = host
         self.clock: Final = self
         self.random: Final = random
+        self.salt: Final = b""
         self.usage: Final = self
         self.is_dead = False
         self.syncer: _Syncer | None = None

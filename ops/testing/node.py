@@ -26,7 +26,7 @@ from quorate.ops.testing.requests import Start
 from quorate.ops.testing.severing import SeverableNetwork
 from quorate.shards.node.node import run_node
 from quorate.shards.node.platform import SystemPlatform
-from quorate.shards.process.config import NodeConfig, NodeFailed, StartError
+from quorate.shards.process.config import SALT_VARIABLE, NodeConfig, NodeFailed, StartError
 
 
 class SeverablePlatform:
@@ -37,6 +37,7 @@ class SeverablePlatform:
         self.network: Final = SeverableNetwork()
         self.clock: Final = system.clock
         self.random: Final = system.random
+        self.salt: Final = system.salt
         self.usage: Final = system.usage
         self.open_store: Final = system.open_store
 
@@ -49,6 +50,7 @@ def run(order: Start, channel: socket.socket) -> int:
     # The node's former process may still be stopping. It holds this lock to its very end.
     lock = os.open(f"{order.options['data']}.lock", os.O_CREAT | os.O_RDWR, 0o600)
     fcntl.flock(lock, fcntl.LOCK_EX)
+    os.environ[SALT_VARIABLE] = order.salt
     sys.path += [folder for folder in order.folders if folder not in sys.path]
     try:
         chosen = settings(msgspec.convert(order.options, Options))

@@ -20,7 +20,7 @@ import msgspec
 
 from quorate.ops.signals import describe_exit
 from quorate.ops.testing.requests import Flags, Request, Signal, Start, Wait
-from quorate.shards.process.config import StartError
+from quorate.shards.process.config import SALT_VARIABLE, StartError
 from quorate.shards.store.forks import close_in_children, keep_in_children
 
 _LOG_LINES: Final = 20
@@ -112,8 +112,9 @@ class NodeProcess:
         self._log_start: Final = log.stat().st_size if log.exists() else 0
         self._channel, theirs = socket.socketpair()
         folders = [os.path.abspath(folder) for folder in sys.path]
+        start = Start(options, str(log), folders, os.environ.get(SALT_VARIABLE, ""))
         with theirs:
-            self.pid: Final = self._launcher.ask(Start(options, str(log), folders), theirs)
+            self.pid: Final = self._launcher.ask(start, theirs)
         self._changed: Final = threading.Condition()
         self._is_read = False
         """Whether a thread reads the channel. The others wait for what it finds."""

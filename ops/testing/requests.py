@@ -18,6 +18,8 @@ class Start(msgspec.Struct, frozen=True, tag=True):
     """File for everything that the node prints."""
     folders: list[str] = []
     """Where the test program finds modules. The node looks there, too."""
+    salt: str = ""
+    """The test program's ``QUORATE_SALT``, which may have changed since the launcher started."""
 
 
 class Signal(msgspec.Struct, frozen=True, tag=True):

@@ -164,7 +164,9 @@ async def _run(
     else:
         node_ids = {info.name: info.id for info in admission.nodes} | {config.name: admission.node}
     node, follower = node_ids[config.name], _Follower(directory.raise_level)
-    settings = replace(config.engine, machines=known_versions()) if config.machines else config.engine
+    settings = replace(config.engine, salt=platform.salt)
+    if config.machines:
+        settings = replace(settings, machines=known_versions())
     if config.etcd:
         settings = replace(settings, services=_etcd_services(config))
     itself = SelfDescription(config, platform.usage, _dashboard(config))

@@ -6,7 +6,9 @@ runs over a simulated network and disk.
 
 from __future__ import annotations
 
+import os
 import random
+import re
 import secrets
 import time
 from collections.abc import Callable, Iterator
@@ -19,7 +21,14 @@ from quorate.router.network import SYSTEM, Network
 from quorate.shards.peers.founding import NodeRecord
 from quorate.shards.ports.store import Store, StoreDamaged, StoreFailed, Syncer
 from quorate.shards.ports.surroundings import Clock, Usage
-from quorate.shards.process.config import DirectoryInUse, NodeConfig, NodeRemoved, StartError, reason_to_stop
+from quorate.shards.process.config import (
+    SALT_VARIABLE,
+    DirectoryInUse,
+    NodeConfig,
+    NodeRemoved,
+    StartError,
+    reason_to_stop,
+)
 from quorate.shards.process.usage import ProcessUsage
 from quorate.shards.store.directory import (
     DirectoryRefused,
@@ -76,6 +85,10 @@ class Platform(Protocol):
         """The node's only source of randomness; the boot id comes from it too."""
 
     @property
+    def salt(self) -> bytes:
+        """The salt of a cluster that this node founds; empty for a random one."""
+
+    @property
     def usage(self) -> Usage:
         """Memory and processor time of the process."""
 
@@ -100,12 +113,13 @@ class SystemClock:
 
 
 class SystemPlatform:
-    """This computer."""
+    """This computer. Raises :class:`StartError` if ``QUORATE_SALT`` is malformed."""
 
     def __init__(self) -> None:
         self.network: Final[Network] = SYSTEM
         self.clock: Final[Clock] = SystemClock()
         self.random: Final = random.Random(secrets.token_bytes(32))
+        self.salt: Final = _chosen_salt()
         self.usage: Final[Usage] = ProcessUsage()
 
     @contextmanager
@@ -134,6 +148,13 @@ class SystemPlatform:
             store.close()
         finally:
             directory.close()
+
+
+def _chosen_salt() -> bytes:
+    text = os.environ.get(SALT_VARIABLE, "").strip()
+    if not re.fullmatch(r"[0-9a-fA-F]{0,32}", text):
+        raise StartError(f"{SALT_VARIABLE}={text!r}: expected at most 32 hexadecimal digits, such as 7")
+    return bytes.fromhex(text.zfill(32)) if text else b""
 
 
 def _start_error(

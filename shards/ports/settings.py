@@ -20,6 +20,8 @@ class EngineSettings:
     """The versions of each user's state machine that the node can run."""
     services: Mapping[str, str] = field(default_factory=dict)
     """Where the node serves clients of other protocols, by name. Other nodes can look it up."""
+    salt: bytes = b""
+    """The salt of a cluster that this node founds; empty for a random one."""
     tick_ms: int = 50
     """The unit of the groups' timeouts."""
     raft: Config = field(default_factory=_raft)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final
 
 from quorate.primitives.errors import MachineMissing, QuorateError
 from quorate.router.certificates import CertificateError, Credentials, Tls
@@ -14,6 +15,8 @@ from quorate.shards.process.certificate import NodeCertificateCheck
 
 Address = tuple[str, int]
 """Host name or IP address, and port."""
+SALT_VARIABLE: Final = "QUORATE_SALT"
+"""The environment variable with the salt of a new cluster, so that tests can repeat where names lie."""
 
 
 class StartError(QuorateError):
