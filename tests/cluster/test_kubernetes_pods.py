@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,6 +13,7 @@ from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.devprocess import quorate
 from tests.helpers.fake_kubernetes import FakeKubernetes
 from tests.helpers.fake_pods import Pods, path
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -55,11 +55,9 @@ def grow_and_shrink(pods: Pods) -> None:
     pods.wait_until_ready(4)
     assert members(pods) == [(f"q-{ordinal}", "active") for ordinal in range(4)]
 
-    pods.kill(1)
-    shutil.rmtree(pods.volume(1))
-    time.sleep(0.5)
+    pods.lose_volume(1)
     pods.wait_until_ready(4)
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + GUARD_S
     while sorted(members(pods)) != [(f"q-{ordinal}", "active") for ordinal in range(4)]:
         assert time.monotonic() < deadline, (members(pods), pods.said(1))
         time.sleep(0.2)

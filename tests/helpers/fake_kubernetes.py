@@ -12,6 +12,7 @@ import copy
 import json
 import socket
 import ssl
+import sys
 import threading
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -26,6 +27,8 @@ import kubernetes_validate
 
 Object = dict[str, Any]
 GROUP = "quorate.internal"
+_CLIENT_GONE = (ConnectionError, ssl.SSLError)
+"""The client has hung up, or has refused the server's certificate."""
 
 
 @contextmanager
@@ -108,6 +111,19 @@ def _check_fields(text: str) -> None:
         raise Refused(500, "", f"failed to create typed patch object ({kind}): {error.message}") from None
 
 
+class _Server(ThreadingHTTPServer):
+    """Collects the errors of its handlers instead of printing them."""
+
+    def __init__(self, handler: type[BaseHTTPRequestHandler]) -> None:
+        super().__init__(("127.0.0.1", 0), handler)
+        self.failures: list[BaseException] = []
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        error = sys.exception()
+        if error is not None and not isinstance(error, _CLIENT_GONE):
+            self.failures.append(error)
+
+
 class FakeKubernetes:
     """The server, with its objects in the open."""
 
@@ -141,8 +157,8 @@ class FakeKubernetes:
 
     @contextmanager
     def serving(self, tls: ssl.SSLContext | None = None) -> Iterator[FakeKubernetes]:
-        server = ThreadingHTTPServer(("127.0.0.1", 0), self._handler())
-        server.daemon_threads = True
+        """Serves during the block. Raises at its end if a handler has failed."""
+        server = _Server(self._handler())
         if tls is not None:
             server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
         self.url = f"{'http' if tls is None else 'https'}://127.0.0.1:{server.server_port}"
@@ -155,6 +171,8 @@ class FakeKubernetes:
             server.shutdown()
             thread.join()
             server.server_close()
+            if server.failures:
+                raise BaseExceptionGroup("the fake API server has failed", server.failures)
 
     def end_watches(self) -> None:
         """Ends all watches, as the server does from time to time."""
@@ -351,7 +369,10 @@ class FakeKubernetes:
                 parts = urlsplit(self.path)
                 query = {name: values[0] for name, values in parse_qs(parts.query).items()}
                 size = int(self.headers.get("content-length") or 0)
-                body = json.loads(self.rfile.read(size)) if size else None
+                sent = self.rfile.read(size)
+                if len(sent) < size:
+                    raise ConnectionAbortedError("the client hung up in the middle of its request")
+                body = json.loads(sent) if size else None
                 retry_s = None
                 try:
                     if "watch" in query:
@@ -385,11 +406,8 @@ class FakeKubernetes:
                     self.wfile.write(b"%x\r\n%s\r\n" % (len(line), line))
                     self.wfile.flush()
 
-                try:
-                    fake._follow(where, query, send)
-                    self.wfile.write(b"0\r\n\r\n")
-                except OSError:  # The client has gone.
-                    self.close_connection = True
+                fake._follow(where, query, send)
+                self.wfile.write(b"0\r\n\r\n")
 
             def log_message(self, format: str, *arguments: Any) -> None:
                 """Stays silent."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 import threading
@@ -16,6 +17,7 @@ from typing import Any
 
 from tests.helpers.devprocess import COMMAND, environment
 from tests.helpers.fake_kubernetes import FakeKubernetes
+from tests.helpers.waiting import GUARD_S
 
 NAMESPACE = "default"
 CERTIFICATES = {"ca": "ca.crt", "cert": "pod.crt", "key": "pod.key"}
@@ -40,7 +42,7 @@ class Pods:
         self.hosts = f"127.{number % 250 + 2}.{number // 250 % 250 + 1}.1{{ordinal}}"
         self.running: dict[int, subprocess.Popen[bytes]] = {}
         self.leaving: dict[int, threading.Thread] = {}
-        self.grace_s = 60.0
+        self.grace_s = GUARD_S
         self._lock = threading.Lock()
         self._ended = threading.Event()
 
@@ -79,18 +81,22 @@ class Pods:
     def said(self, ordinal: int) -> str:
         return (self.folder / f"{ordinal}.log").read_text()
 
-    def kill(self, ordinal: int) -> None:
-        """Ends a pod's process as a crash does. The kubelet starts it again."""
-        self.running[ordinal].kill()
+    def lose_volume(self, ordinal: int) -> None:
+        """Kills a pod's process and removes its volume. Only then does the kubelet start it again."""
+        with self._lock:
+            self.running[ordinal].kill()
+            self.running[ordinal].wait()
+            shutil.rmtree(self.volume(ordinal))
 
     def is_ready(self, ordinal: int) -> bool:
+        """One probe, which may time out like the kubelet's. Its callers repeat it."""
         try:
             with urllib.request.urlopen(f"http://{self.host(ordinal)}:7700/readyz", timeout=2) as answer:
                 return bool(answer.status == 200)
         except (urllib.error.URLError, OSError):
             return False
 
-    def wait_until_ready(self, count: int, seconds: float = 90) -> None:
+    def wait_until_ready(self, count: int, seconds: float = 2 * GUARD_S) -> None:
         deadline = time.monotonic() + seconds
         while not (len(self.running) == count and all(self.is_ready(one) for one in range(count))):
             logs = "\n".join(f"{one}: {self.said(one)}" for one in list(self.running))
@@ -107,9 +113,9 @@ class Pods:
         finally:
             self._ended.set()
             thread.join()
-            for process in self.running.values():
+            for process in list(self.running.values()):
                 process.send_signal(signal.SIGKILL)
-            for process in self.running.values():
+            for process in list(self.running.values()):
                 process.wait()
             for leaving in list(self.leaving.values()):
                 leaving.join()
@@ -125,13 +131,13 @@ class Pods:
                     ordinal not in self.running or self.running[ordinal].poll() is not None
                 ):
                     self._start(ordinal)
-            for ordinal in [one for one in self.running if one >= wanted and one not in self.leaving]:
+            for ordinal in [one for one in list(self.running) if one >= wanted and one not in self.leaving]:
                 self.leaving[ordinal] = threading.Thread(target=self._stop, args=(ordinal,))
                 self.leaving[ordinal].start()
             self._report(found)
 
     def _start(self, ordinal: int) -> None:
-        with (self.folder / f"{ordinal}.log").open("ab") as log:
+        with self._lock, (self.folder / f"{ordinal}.log").open("ab") as log:
             self.running[ordinal] = subprocess.Popen(
                 [*self.command("node", ordinal), "--data", str(self.volume(ordinal)),
                  "--founders", str(self.founders), *self.options],

@@ -12,6 +12,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from tests.helpers.waiting import GUARD_S
+
 
 @contextmanager
 def relay(target: int, certs: Path, *, server: str, client: str) -> Iterator[str]:
@@ -24,6 +26,7 @@ def relay(target: int, certs: Path, *, server: str, client: str) -> Iterator[str
     dialling.load_cert_chain(certs / f"{client}.crt", certs / f"{client}.key")
 
     writers: set[asyncio.StreamWriter] = set()
+    failures: list[Exception] = []
     started: Future[tuple[asyncio.AbstractEventLoop, asyncio.Event, int]] = Future()
 
     async def copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
@@ -44,9 +47,16 @@ def relay(target: int, certs: Path, *, server: str, client: str) -> Iterator[str
         writers.add(far_writer)
         await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
 
+    async def serve_and_report(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            await serve(reader, writer)
+        except Exception as error:  # asyncio would only log it.
+            failures.append(error)
+            writer.close()
+
     async def run() -> None:
         ended = asyncio.Event()
-        async with await asyncio.start_server(serve, "127.0.0.1", 0, ssl=accepting) as listener:
+        async with await asyncio.start_server(serve_and_report, "127.0.0.1", 0, ssl=accepting) as listener:
             started.set_result((asyncio.get_running_loop(), ended, listener.sockets[0].getsockname()[1]))
             await ended.wait()
             listener.close()
@@ -56,9 +66,11 @@ def relay(target: int, certs: Path, *, server: str, client: str) -> Iterator[str
 
     with ThreadPoolExecutor(1) as pool:
         running = pool.submit(asyncio.run, run())
-        loop, ended, port = started.result(10)
+        loop, ended, port = started.result(GUARD_S)
         try:
             yield f"https://localhost:{port}/"
         finally:
             loop.call_soon_threadsafe(ended.set)
-            running.result(10)
+            running.result(GUARD_S)
+            if failures:
+                raise ExceptionGroup("the relay has failed", failures)
