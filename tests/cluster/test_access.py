@@ -17,12 +17,12 @@ import quorate.blocking
 from quorate.primitives.errors import OutcomeUnknown, PermissionDenied, QuorateError, SessionLost
 from quorate.testing import Cluster, cluster
 from tests.helpers.devprocess import quorate as command
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
-ENDED_S = 5.0
-"""How soon something ends whose right is taken away."""
+LASTING_S = 3600.0
+"""A session timeout whose keepalives are further apart than the guard, so they explain nothing that ends."""
 
 
 class Secured:
@@ -48,8 +48,8 @@ class Secured:
         assert done.returncode == code, done.stderr
         return done.stdout + done.stderr
 
-    def client(self, user: str) -> Any:
-        return quorate.connect(self.url, token=self.folder / user, session_timeout=3)
+    def client(self, user: str, session_timeout: float = LASTING_S) -> Any:
+        return quorate.connect(self.url, token=self.folder / user, session_timeout=session_timeout)
 
 
 @pytest.fixture(scope="module")
@@ -60,7 +60,7 @@ def secured(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Secured]:
 
 def test_clients_without_a_valid_token_are_refused_in_every_style(secured: Secured) -> None:
     async def strangers() -> None:
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             async with quorate.connect(secured.url) as client:
                 with pytest.raises(PermissionDenied, match="show a token"):
                     await client.map("shop-a").get("x")
@@ -72,7 +72,7 @@ def test_clients_without_a_valid_token_are_refused_in_every_style(secured: Secur
     trio.run(strangers)
 
     async def under_asyncio() -> None:
-        async with asyncio.timeout(60):
+        async with asyncio.timeout(GUARD_S):
             async with quorate.connect(secured.url) as client:
                 with pytest.raises(PermissionDenied, match="show a token"):
                     await client.map("shop-a").get("x")
@@ -90,7 +90,7 @@ def test_clients_without_a_valid_token_are_refused_in_every_style(secured: Secur
 
 def test_a_call_is_denied_alike_after_every_node_has_refused_the_client(secured: Secured) -> None:
     async def main() -> None:
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             async with quorate.connect(secured.url) as client:
                 while sum("show a token" in reason for reason in client.failures.values()) < 3:
                     await trio.sleep(0.01)
@@ -103,7 +103,7 @@ def test_a_call_is_denied_alike_after_every_node_has_refused_the_client(secured:
 
 def test_a_refusal_names_the_operation_the_primitive_and_the_missing_right(secured: Secured) -> None:
     async def main() -> None:
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             async with secured.client("alice") as alice, secured.client("bob") as bob:
                 await alice.map("shop-b").put("x", 1)
                 assert await bob.map("shop-b").get("x") == 1
@@ -135,7 +135,7 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
     secured.run("token", "create", "dora", "--file", str(secured.folder / "dora"))
 
     async def main() -> None:
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             async with (
                 secured.client("alice") as alice, secured.client("carol") as carol,
                 await alice.lock("shop-l").acquire(), trio.open_nursery() as nursery,
@@ -158,63 +158,70 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
 
 def test_a_role_that_is_taken_away_ends_watches_waiting_calls_and_what_is_held(secured: Secured) -> None:
     async def main() -> None:
-        ended: dict[str, tuple[float, type]] = {}
+        ended: dict[str, type] = {}
 
-        async def until_ended(name: str, call: Any) -> None:
+        async def wait(client: quorate.Client, name: str, task_status: trio.TaskStatus[None]) -> None:
+            task_status.started()
+            await client.lock(name).acquire()
+
+        async def until_ended(
+            name: str, call: Any, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
+        ) -> None:
             try:
-                await call()
+                await call(task_status)
             except QuorateError as error:
-                ended[name] = trio.current_time(), type(error)
+                ended[name] = type(error)
 
-        with trio.fail_after(40):
+        with trio.fail_after(GUARD_S):
             async with secured.client("carol") as carol, secured.client("root") as root:
                 await carol.map("shop-d").put("x", 1)
-                busy = await root.lock("shop-busy").acquire()
+                await root.lock("shop-taken").acquire()
 
-                async def watch() -> None:
+                async def watch(task_status: trio.TaskStatus[None]) -> None:
                     async with carol.map("shop-d").watch() as events:
+                        task_status.started()
                         async for _ in events:
                             pass
 
-                async def wait() -> None:
-                    await carol.lock("shop-busy").acquire()
-
-                held = await carol.lock("shop-held").acquire()
-                async with trio.open_nursery() as nursery:
-                    nursery.start_soon(until_ended, "watch", watch)
-                    nursery.start_soon(until_ended, "wait", wait)
-                    await trio.sleep(0.5)
-                    assert not ended
-                    await trio.to_thread.run_sync(secured.run, "user", "set", "carol")
-                    began = trio.current_time()
-                assert {name: kind for name, (_, kind) in ended.items()} == {
-                    "watch": PermissionDenied, "wait": PermissionDenied
-                }  # fmt: skip
-                assert all(at < began + ENDED_S for at, _ in ended.values())
-                # Mutual exclusion holds: the lock is free once its holder knows that it has lost it.
-                async with root.lock("shop-held"):
-                    assert held.state == "lost"
-                await busy.release()
-                async with root.lock("shop-busy"):
-                    pass
+                busy = await root.lock("shop-busy").acquire()
+                # The test waits for this session to expire. It also passes if that happens early.
+                async with secured.client("carol", 2) as brief:
+                    async with trio.open_nursery() as nursery:
+                        await nursery.start(until_ended, "watch", watch)
+                        nursery.start_soon(until_ended, "wait", partial(wait, carol, "shop-taken"))
+                        while not await root.lock("shop-taken").waiting():
+                            await trio.sleep(0.01)
+                        held = await brief.lock("shop-held").acquire()
+                        nursery.start_soon(until_ended, "brief", partial(wait, brief, "shop-busy"))
+                        while not await root.lock("shop-busy").waiting() and "brief" not in ended:
+                            await trio.sleep(0.01)
+                        assert ended.keys() <= {"brief"}
+                        await trio.to_thread.run_sync(secured.run, "user", "set", "carol")
+                    assert ended.pop("brief") in (PermissionDenied, SessionLost)
+                    assert ended == {"watch": PermissionDenied, "wait": PermissionDenied}
+                    # Mutual exclusion holds: the lock is free once its holder knows that it has lost it.
+                    async with root.lock("shop-held"):
+                        assert held.state == "lost"
+                    await busy.release()
+                    async with root.lock("shop-busy"):
+                        pass
 
     trio.run(main)
     secured.run("user", "set", "carol", "shop")
 
 
-@pytest.mark.parametrize("timeout", [10, 60])
+@pytest.mark.parametrize("timeout", [10 * GUARD_S, LASTING_S])
 def test_who_holds_a_lock_learns_soon_that_the_right_is_gone(secured: Secured, timeout: float) -> None:
-    """Not only when the session's timeout has passed."""
+    """Before the session's next keepalive, which is due later than the guard."""
 
     async def main() -> None:
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             token = secured.folder / "carol"
             async with quorate.connect(secured.url, token=token, session_timeout=timeout) as carol:
                 with pytest.raises(SessionLost):
                     async with carol.lock(f"shop-held-{timeout}"):
                         await trio.to_thread.run_sync(secured.run, "user", "set", "carol")
-                        with trio.fail_after(ENDED_S):
-                            await trio.sleep_forever()
+                        await trio.sleep_forever()
 
     trio.run(main)
     secured.run("user", "set", "carol", "shop")
@@ -225,20 +232,30 @@ def test_a_revoked_token_ends_its_clients(secured: Secured, tmp_path: Path) -> N
     id = secured.run("token", "create", "alice", "--file", str(file)).strip()
 
     async def main() -> None:
-        with trio.fail_after(20):
-            async with quorate.connect(secured.url, token=file.read_text()) as client:
+        with trio.fail_after(GUARD_S):
+            token = file.read_text()
+            async with quorate.connect(secured.url, token=token, session_timeout=LASTING_S) as client:
                 await client.map("shop-e").put("x", 1)
                 await trio.to_thread.run_sync(secured.run, "token", "revoke", id)
-                began = trio.current_time()
                 with pytest.raises((PermissionDenied, OutcomeUnknown, SessionLost)):
                     while True:
                         await client.map("shop-e").put("x", 1)
                         await trio.sleep(0.05)
-                assert trio.current_time() < began + ENDED_S
                 with pytest.raises(PermissionDenied):
                     await client.map("shop-e").get("x")
 
     trio.run(main)
+
+
+async def until_refused(url: str, token: str) -> None:
+    """Waits until a node refuses a token."""
+    while True:
+        async with quorate.connect(url, token=token) as client:
+            try:
+                await client.reach()
+            except PermissionDenied:
+                return
+        await trio.sleep(0.05)
 
 
 def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_path: Path) -> None:
@@ -248,8 +265,11 @@ def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_
     calls = 0
 
     async def main() -> None:
-        with trio.fail_after(40):
-            async with secured.client("carol") as carol, quorate.connect(secured.url, token=file) as client:
+        with trio.fail_after(GUARD_S):
+            async with (
+                secured.client("carol") as carol,
+                quorate.connect(secured.url, token=file, session_timeout=GUARD_S) as client,
+            ):
                 got: dict[str, Any] = {}
 
                 async def watch(task_status: trio.TaskStatus[None]) -> None:
@@ -275,11 +295,14 @@ def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_
                     await nursery.start(watch)
                     for one in (take, wait, call):
                         nursery.start_soon(one)
-                    await trio.sleep(0.2)
+                    while not (calls and await carol.lock("shop-busy").waiting()):
+                        await trio.sleep(0.01)
+                    revoked = file.read_text()
                     await trio.to_thread.run_sync(secured.run, "token", "create", "alice", "--file", str(new))
                     new.replace(file)
                     await trio.to_thread.run_sync(secured.run, "token", "revoke", old)
-                    await trio.sleep(1)  # All nodes have ended the client's connections.
+                    for node in secured.running.nodes:
+                        await until_refused(node.url, revoked)
                     await carol.map("shop-w").put("x", 1)
                     await carol.queue("shop-q").offer("y")
                     await busy.release()
@@ -294,7 +317,7 @@ def test_clients_without_a_user_are_listed_before_access_control_is_switched_on(
     secured.run("access", "off")
 
     async def main() -> dict[str, Any]:
-        with trio.fail_after(20):
+        with trio.fail_after(GUARD_S):
             async with quorate.connect(secured.url) as stranger, secured.client("alice") as alice:
                 await stranger.map("shop-f").put("x", 1)
                 await alice.map("shop-f").put("x", 1)
@@ -315,7 +338,7 @@ def test_the_last_administrator_stays_and_access_control_can_be_switched_off(sec
     assert "you have shown no token" in secured.run("access", "on", user=None, code=1)
     secured.run("access", "on")
     get = ("map", "get", "anything", "x")
-    wait_until(lambda: command(*get, url=secured.url).returncode == 7, ENDED_S)
+    wait_until(lambda: command(*get, url=secured.url).returncode == 7)
 
 
 def test_a_restore_says_that_revoked_tokens_are_valid_again(secured: Secured, tmp_path: Path) -> None:
@@ -336,6 +359,6 @@ def test_one_who_is_locked_out_gets_back_in_on_a_nodes_machine(
     assert done.returncode == 0, done.stderr
     (secured.folder / "recovery").write_text(done.stdout)
     show = ("access", "show", "--token-file", str(secured.folder / "recovery"))
-    wait_until(lambda: command(*show, url=secured.url).returncode == 0, 10)
+    wait_until(lambda: command(*show, url=secured.url).returncode == 0)
     assert "recovery" in secured.run("access", "show", user="recovery")
     assert "not the directory of a node" in command("access", "recover", str(secured.folder), url=None).stderr

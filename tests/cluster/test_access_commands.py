@@ -44,24 +44,21 @@ def test_users_roles_and_tokens_are_set_listed_and_removed(run: Run, tmp_path: P
 
 def test_a_token_that_has_expired_is_refused_and_stays_until_it_is_revoked(run: Run, tmp_path: Path) -> None:
     run("user", "set", "carl", "admin")
-    lasting = run("token", "create", "carl", "--expires", "90d")[1].split("_")[1]
-    file = tmp_path / "short"
-    short = run("token", "create", "carl", "--expires", "3s", "--file", str(file))[1].strip()
+    file, valid = tmp_path / "short", tmp_path / "lasting"
+    lasting = run("token", "create", "carl", "--expires", "90d", "--file", str(valid))[1].strip()
+    short = run("token", "create", "carl", "--expires", "1s", "--file", str(file))[1].strip()
     assert "without --expires a token is valid" in run("token", "create", "carl", "--expires", "99999999d")[2]
 
     def listed() -> dict[str, int]:
         tokens = json.loads(run("token", "ls", "-w", "json")[1])
         return {one["id"]: one["expires"] - one["created"] for one in tokens if one["user"] == "carl"}
 
-    users: set[str | None] = set()
+    def user_of(token: Path) -> object:
+        return json.loads(run("access", "show", "-w", "json", "--token-file", str(token))[1])["you"]
 
-    def has_ended() -> bool:
-        users.add(json.loads(run("access", "show", "-w", "json", "--token-file", str(file))[1])["you"])
-        return None in users
-
-    wait_until(has_ended, 30)
-    assert users == {"carl", None}
-    assert listed() == {lasting: 90 * 86_400, short: 3}
+    wait_until(lambda: user_of(file) is None)
+    assert user_of(valid) == "carl"
+    assert listed() == {lasting: 90 * 86_400, short: 1}
     assert [short in line for line in run("token", "ls")[1].splitlines() if "(over)" in line] == [True]
     assert run("token", "revoke", short)[0] == 0
     assert listed() == {lasting: 90 * 86_400}

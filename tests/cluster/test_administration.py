@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import pytest
 import trio
 
 import quorate
 from quorate.testing import Cluster, cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
 
 async def test_any_node_answers_for_all_groups() -> None:
     async with cluster() as running, quorate.connect(running.nodes[1].url) as client:
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             for number in range(20):
                 await client.counter(f"c{number}").increment()
             groups = await client.admin("groups")
@@ -45,10 +48,11 @@ async def test_any_node_answers_for_all_groups() -> None:
 
 
 async def test_an_ended_session_expires_after_its_timeout(quorate_cluster: Cluster, quorate_url: str) -> None:
-    with trio.fail_after(60):
+    with trio.fail_after(GUARD_S):
         async with (
-            quorate.connect(quorate_url, session_timeout=2.0) as holder,
-            quorate.connect(quorate_url, session_timeout=2.0) as client,
+            quorate.connect(quorate_url, session_timeout=3600) as holder,
+            quorate.connect(quorate_url, session_timeout=2.0) as brief,
+            quorate.connect(quorate_url, session_timeout=GUARD_S) as client,
         ):
             grant = await holder.lock("guard").acquire()
             found = await client.admin("session", holder.session.id)
@@ -57,18 +61,24 @@ async def test_an_ended_session_expires_after_its_timeout(quorate_cluster: Clust
             page = await client.admin("sessions", group, 0)
             assert holder.session.id in [one["id"] for one in page["sessions"]]
             assert page["behind"] is None
-            began = trio.current_time()
             assert await client.admin("session-end", holder.session.id) == [one["group"] for one in found]
             assert all(one["ending"] for one in await client.admin("session", holder.session.id))
             assert grant.state != "lost"
+
+            ended = []
+            while not ended:  # On a busy computer the session may expire before it is ended.
+                with suppress(quorate.SessionLost):
+                    grant = await brief.lock("brief").acquire()
+                    began = trio.current_time()
+                    ended = await client.admin("session-end", brief.session.id)
+            await client.lock("brief").acquire()
+            assert trio.current_time() - began > 1.9
+            assert grant.state == "lost"
             with pytest.raises(quorate.SessionLost):
                 async with grant:
                     await trio.sleep_forever()
-            lost = trio.current_time()
-            await client.lock("guard").acquire()
-            taken = trio.current_time()
-            assert lost <= taken
-            assert 1.9 < taken - began < 6
+            # The session that was ended first has the longer timeout.
+            assert await client.lock("guard").try_acquire() is None
             assert await client.admin("session-end", "00" * 16) == []
             # Who was ended may begin anew.
-            assert await holder.counter("c").increment() == 1
+            assert await brief.counter("c").increment() == 1

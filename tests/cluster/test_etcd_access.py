@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import ssl
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,13 +15,10 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.router.grpc.status import Status
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
-PATIENCE_S = 60.0
-ENDED_S = 5.0
-"""How soon something ends whose right is taken away."""
 DENIED = (Status.PERMISSION_DENIED, "etcdserver: permission denied")
 
 
@@ -65,13 +61,13 @@ class Secured:
 
     def wait_for_audit(self, text: str) -> None:
         """Waits until the audit log has a text."""
-        wait_until(lambda: text in self.audit.read_text(), PATIENCE_S, self.audit.read_text)
+        wait_until(lambda: text in self.audit.read_text(), GUARD_S, self.audit.read_text)
 
     def client(self, name: str, token: str = "") -> EtcdClient:
         tls = ssl.create_default_context(cafile=str(self.certs / "ca.crt"))
         tls.load_cert_chain(self.certs / f"{name}.crt", self.certs / f"{name}.key")
         tls.set_alpn_protocols(["h2"])
-        return EtcdClient(self.address, PATIENCE_S, tls=tls, token=token)
+        return EtcdClient(self.address, GUARD_S, tls=tls, token=token)
 
 
 @pytest.fixture(scope="module")
@@ -127,8 +123,6 @@ def test_a_watch_ends_when_its_user_may_not_read_any_more(secured: Secured) -> N
         writer.ask("Put", key=b"c", value=b"1")
         assert next(events)["kv"]["value"] == b"1"
         secured.run("user set reader")
-        began = time.monotonic()
         with pytest.raises(Refused) as refused:
             next(events)
         assert refused.value.args == DENIED
-        assert time.monotonic() < began + ENDED_S

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from typing import Any, Final
 
 import cbor2
@@ -156,23 +157,34 @@ def test_a_hash_of_another_form_stops_nothing(report: list[Any]) -> None:
     node_sections(b"".join(piece(SectionKind.HASH, payload) for payload in reports))
 
 
+def read_in_linear_time(log_of: Callable[[int], bytes], size: int) -> list[Any]:
+    """Reads a log of a size, and compares the CPU time with that for a sixteenth of the size. Linear work
+    takes 16 times as much, and quadratic work 256 times. Differences below a second are noise."""
+    seconds = []
+    for file in (log_of(size // 16), log_of(size)):
+        began = time.process_time()
+        items = list(read_wal(file, 7))
+        seconds.append(time.process_time() - began)
+    assert seconds[1] < 64 * seconds[0] + 1
+    return items
+
+
 def test_a_number_without_an_end_in_the_stores_log_takes_no_time() -> None:
-    whole = bytes(12) + b"\x05" + b"\xff" * 1_000_000
-    room = BLOCK_BYTES - len(wal_record(1, b""))
-    parts = [whole[at : at + room] for at in range(0, len(whole), room)]
-    kinds = [2, *[3] * (len(parts) - 2), 4]
-    file = b"".join(wal_record(kind, part) for kind, part in zip(kinds, parts, strict=True))
-    began = time.process_time()
-    assert list(read_wal(file, 7)) == [WalFault(0, "a batch without its round")]
-    assert time.process_time() - began < 5
+    def log_of(size: int) -> bytes:
+        whole = bytes(12) + b"\x05" + b"\xff" * size
+        room = BLOCK_BYTES - len(wal_record(1, b""))
+        parts = [whole[at : at + room] for at in range(0, len(whole), room)]
+        kinds = [2, *[3] * (len(parts) - 2), 4]
+        return b"".join(wal_record(kind, part) for kind, part in zip(kinds, parts, strict=True))
+
+    assert read_in_linear_time(log_of, 1_000_000) == [WalFault(0, "a batch without its round")]
 
 
 def test_a_log_with_many_faults_is_read_in_linear_time() -> None:
-    file = (b"\xff" + wal_record(1, b"")) * 40_000 + bytes(1 << 24)
-    began = time.process_time()
-    faults = sum(isinstance(item, WalFault) for item in read_wal(file, 7))
-    assert faults >= 40_000
-    assert time.process_time() - began < 5
+    def log_of(faults: int) -> bytes:
+        return (b"\xff" + wal_record(1, b"")) * faults + bytes(420 * faults)
+
+    assert sum(isinstance(item, WalFault) for item in read_in_linear_time(log_of, 40_000)) >= 40_000
 
 
 @pytest.mark.parametrize("slot", [SLOTS, GROUP_SLOT])
