@@ -1,6 +1,6 @@
 """A process whose tasks contend for one lock and write down what they believe to hold, for a test to judge.
 
-    python -m tests.cluster.contender URL TASKS JOURNAL STORE
+    python -m tests.cluster.contender URL TASKS JOURNAL STORE SEED
 
 It runs until its standard input ends. Each line of the journal is one write of at most a page, so lines of
 several processes do not mix:
@@ -54,9 +54,9 @@ def now() -> int:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME)
 
 
-async def hold(grant: quorate.Grant, store: FencedStore, tell: Callable[..., None]) -> None:
+async def hold(grant: quorate.Grant, seconds: float, store: FencedStore, tell: Callable[..., None]) -> None:
     """Holds the lock for a while; tells only of times at which it was held for sure."""
-    end = trio.current_time() + random.random() * HOLD_SECONDS_MAX
+    end = trio.current_time() + seconds
     while True:
         accepted = store.write(grant.token)
         at = now()
@@ -69,17 +69,17 @@ async def hold(grant: quorate.Grant, store: FencedStore, tell: Callable[..., Non
         await trio.sleep(HOLD_SECONDS_MAX / 4)
 
 
-async def contend(client: quorate.Client, task: int, journal: int, store: FencedStore) -> None:
+async def contend(client: quorate.Client, task: int, journal: int, store: FencedStore, seed: str) -> None:
     """Acquires, holds and releases, again and again."""
 
     def tell(word: str, *numbers: int) -> None:
         os.write(journal, f"{word} {os.getpid()} {task} {' '.join(map(str, numbers))}\n".encode())
 
-    lock = client.lock("contended")
+    lock, dice = client.lock("contended"), random.Random(f"{seed} task {task}")
     while True:
         try:
             async with lock as grant:
-                await hold(grant, store, tell)
+                await hold(grant, dice.random() * HOLD_SECONDS_MAX, store, tell)
         except quorate.SessionLost:
             tell("lost")
 
@@ -89,16 +89,16 @@ async def until_eof(scope: trio.CancelScope) -> None:
     scope.cancel()
 
 
-async def main(url: str, tasks: int, journal: Path, store: Path) -> None:
+async def main(url: str, tasks: int, journal: Path, store: Path, seed: str) -> None:
     lines = os.open(journal, os.O_WRONLY | os.O_APPEND)
     async with (
         quorate.connect(url, session_timeout=SESSION_SECONDS) as client,
         trio.open_nursery() as nursery,
     ):
         for task in range(tasks):
-            nursery.start_soon(contend, client, task, lines, FencedStore(store))
+            nursery.start_soon(contend, client, task, lines, FencedStore(store), seed)
         nursery.start_soon(until_eof, nursery.cancel_scope)
 
 
 if __name__ == "__main__":
-    trio.run(main, sys.argv[1], int(sys.argv[2]), Path(sys.argv[3]), Path(sys.argv[4]))
+    trio.run(main, sys.argv[1], int(sys.argv[2]), Path(sys.argv[3]), Path(sys.argv[4]), sys.argv[5])

@@ -6,7 +6,9 @@ import pytest
 import trio
 
 import quorate
+from quorate.ops.common import administer
 from quorate.testing import Cluster, Node
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 TASKS = 64
@@ -69,7 +71,10 @@ async def count_while_leaders_die(cluster: Cluster, namespace: str) -> list[Node
             for kill in range(1, KILLS + 1):
                 while done < kill * TASKS * TIMES // (KILLS + 1):
                     await trio.sleep(0.01)
-                while (found := await leader(cluster, watcher, group)) is None:
+                while (found := await leader(cluster, watcher, group)) is None or [found] == killed[-1:]:
+                    if found is not None:  # The node that was killed last leads again.
+                        other = (cluster.nodes.index(found) + 1) % 3 + 1
+                        await administer(watcher, "group-transfer", group, other)
                     await trio.sleep(0.01)
                 found.kill()
                 killed.append(found)
@@ -81,7 +86,7 @@ async def count_while_leaders_die(cluster: Cluster, namespace: str) -> list[Node
 async def test_increments_through_all_nodes_count_once_each_while_leaders_die(
     quorate_cluster: Cluster, quorate_namespace: str
 ) -> None:
-    with trio.fail_after(120):
+    with trio.fail_after(2 * GUARD_S):
         killed = await count_while_leaders_die(quorate_cluster, quorate_namespace)
     assert len(killed) == KILLS
     assert len(set(killed)) > 1

@@ -12,7 +12,9 @@ import pytest
 import trio
 
 import quorate
+from tests.helpers.chance import SEED
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -61,17 +63,18 @@ class Writer:
 
 async def test_acknowledged_writes_survive_each_kill(tmp_path: Path) -> None:
     said: list[int] = []
+    dice = random.Random(f"{SEED} kills")
     for _ in range(KILLS):
         writer = Writer(tmp_path)
         # The last increment and its put may be stored, but not printed.
         assert 0 <= writer.found - (said[-1] if said else 0) <= KILLS
-        said += writer.kill_after(random.uniform(0.05, 0.5))
+        said += writer.kill_after(dice.uniform(0.05, 0.5))
     assert said == sorted(set(said))
-    async with quorate.embedded(tmp_path, session_timeout=1) as client:
+    async with quorate.embedded(tmp_path, session_timeout=GUARD_S) as client:
         assert said[-1] <= await client.counter("visits").get() <= len(said) + KILLS
         assert await client.map("numbers").get_many(said) == {at: at * at for at in said}
         # The lock of the killed process is released when its lease ends.
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             await client.lock("held").acquire()
 
 

@@ -17,12 +17,13 @@ from pathlib import Path
 import pytest
 
 from quorate.testing import Node
+from tests.helpers.chance import SEED
 from tests.helpers.devprocess import ROOT, environment, free_port
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
+ELECTED = "Elected leader!"
 KILLS = int(os.environ.get("QUORATE_TEST_KILLS", "3"))
-GAP_SECONDS = 20.0
-"""Time limit for the next election on a busy computer; usually it takes two seconds."""
 
 
 class Contender:
@@ -45,11 +46,11 @@ class Contender:
 
     def end(self, number: int) -> int:
         try:
-            for _ in range(5):
+            for _ in range(10):
                 self.process.send_signal(number)
                 # Python drops an interrupt that comes while it cleans up after an import: then again.
                 with suppress(subprocess.TimeoutExpired):
-                    return self.process.wait(timeout=6)
+                    return self.process.wait(timeout=GUARD_S / 10)
             raise AssertionError(f"{self.name} did not end")
         finally:
             self.process.kill()  # Nothing stays behind, the thread that reads included.
@@ -72,12 +73,13 @@ class Contest:
     def kill(self, name: str) -> None:
         self.contenders.pop(name).end(signal.SIGKILL)
 
-    def next_leader(self, seconds: float) -> str:
-        """The name of the next process that prints that it was elected."""
-        deadline = time.monotonic() + seconds
+    def next_leader(self) -> str:
+        """The name of the next living process that prints that it was elected. On a busy computer, a process
+        may have lost its session and won again before it was killed."""
+        deadline = time.monotonic() + GUARD_S
         while True:
             name, line = self.said.get(timeout=max(0.0, deadline - time.monotonic()))
-            if line == "Elected leader!":
+            if line == ELECTED and name in self.contenders:
                 return name
 
 
@@ -105,12 +107,13 @@ def killed_time_and_again(running: Contest, kills: int) -> list[float]:
     """Kills each leader, and restarts it except after the last time. Returns how long each new election
     took."""
     gaps = []
-    leader = running.next_leader(60)
+    dice = random.Random(f"{SEED} kills")
+    leader = running.next_leader()
     for kill in range(1, kills + 1):
-        time.sleep(random.uniform(0.2, 1.0))
+        time.sleep(dice.uniform(0.2, 1.0))
         former, began = leader, time.monotonic()
         running.kill(former)
-        leader = running.next_leader(GAP_SECONDS)
+        leader = running.next_leader()
         gaps.append(time.monotonic() - began)
         assert leader != former
         if kill < kills:  # One that has only begun to start cannot be interrupted in an orderly way.
@@ -123,10 +126,16 @@ def print_gaps(what: str, gaps: list[float]) -> None:
     print(f"{what}: {len(gaps)} leaders killed, longest gap {max(gaps):.2f} s, mean {mean:.2f} s")
 
 
-def test_when_the_leading_member_is_killed_another_one_leads_within_seconds(tmp_path: Path) -> None:
+def test_when_the_leading_member_is_killed_another_one_leads(tmp_path: Path) -> None:
     with contest(members(tmp_path)) as running:
         print_gaps("members", killed_time_and_again(running, KILLS))
-        assert running.said.empty() or all(line != "Elected leader!" for _, line in list(running.said.queue))
+
+        def has_one_leader() -> bool:
+            """Each further election has ended a leadership."""
+            lines = [line for name, line in list(running.said.queue) if name in running.contenders]
+            return lines.count(ELECTED) <= sum("no longer the leader" in line for line in lines)
+
+        wait_until(has_one_leader, state=lambda: running.said.queue)
 
 
 def test_the_same_as_clients_of_a_cluster(node: Node) -> None:

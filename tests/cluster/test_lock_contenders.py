@@ -17,8 +17,9 @@ import pytest
 
 from quorate.testing import Cluster
 from tests.cluster.contender import SESSION_SECONDS, now
-from tests.helpers.chance import TIMES
+from tests.helpers.chance import SEED, TIMES
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 PROCESSES = 5
@@ -28,7 +29,6 @@ NODE_STOP_SECONDS = 1.4
 SHORT_SECONDS = 0.8
 LONG_SECONDS = SESSION_SECONDS + 0.5
 """For processes of contenders: a session outlasts the one and not the other."""
-PATIENCE_SECONDS = 60.0
 
 
 class Line(NamedTuple):
@@ -60,8 +60,9 @@ class Contenders:
         """When each process that was killed was still alive, by pid."""
 
     def start(self) -> None:
+        seed = f"{SEED} contender {len(self.processes) + len(self.killed)}"
         process = subprocess.Popen(
-            self._command, stdin=subprocess.PIPE, stderr=self._errors, env=environment()
+            [*self._command, seed], stdin=subprocess.PIPE, stderr=self._errors, env=environment()
         )
         self.processes[process.pid] = process
 
@@ -77,7 +78,7 @@ class Contenders:
 
     def wait(self, until: Callable[[Line], bool]) -> Line:
         """The next line of which that is true. All processes must go on."""
-        deadline = time.monotonic() + PATIENCE_SECONDS
+        deadline = time.monotonic() + GUARD_S
         while time.monotonic() < deadline:
             for line in self.read():
                 if until(line):
@@ -107,7 +108,7 @@ class Contenders:
             assert process.stdin is not None
             process.stdin.close()
         for process in self.processes.values():
-            assert process.wait(timeout=PATIENCE_SECONDS) == 0, self.errors()
+            assert process.wait(timeout=GUARD_S) == 0, self.errors()
         self.read()
 
     def errors(self) -> str:
@@ -141,7 +142,7 @@ def contending(directory: Path, url: str) -> Iterator[Contenders]:
 def kill_holders(contenders: Contenders) -> None:
     """Kills the process that holds, at a random hold of it, and starts another, again and again. Every time
     all tasks that are left, and the new ones, have their turn before the next kill."""
-    dice = random.Random(3)
+    dice = random.Random(f"{SEED} kills")
     for _ in range(KILLS):
         everyone_had_a_turn(contenders)
         holds = dice.randrange(1, 40)

@@ -12,15 +12,16 @@ from pathlib import Path
 from typing import Final
 
 from tests.fuzz.ports import nodes, run_batch
+from tests.helpers.chance import SEED
 
 SECONDS: Final = float(os.environ.get("QUORATE_NONSENSE_SECONDS", "0"))
-SEED: Final = int(os.environ.get("QUORATE_NONSENSE_SEED", "1"))
+FIRST_SEED: Final = int(os.environ.get("QUORATE_NONSENSE_SEED", SEED + 1))
 
 
 def test_no_connection_ends_a_node_or_keeps_it_from_serving(tmp_path: Path) -> None:
     with nodes(tmp_path) as served:
         ends = time.monotonic() + SECONDS
-        for seed in count(SEED):
+        for seed in count(FIRST_SEED):
             run_batch(served, seed)
             if time.monotonic() >= ends:
                 break
