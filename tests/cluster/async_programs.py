@@ -15,6 +15,7 @@ import quorate
 from quorate import Check, Get, Put
 from quorate.primitives.holding import Acquirer
 from tests.cluster.show import Show
+from tests.helpers.waiting import GUARD_S
 
 STYLES: Final = ("trio", "asyncio", "threads")
 CALLERS: Final = 10
@@ -190,7 +191,10 @@ MIDDLES: Final = len(STYLES) * (CALLERS + len(PROGRAMS))
 async def run(url: str, style: str) -> None:
     """Runs all programs at the same time."""
     with anyio.fail_after(LIMIT_S):
-        async with quorate.connect(url) as client, anyio.create_task_group() as tasks:
+        async with (
+            quorate.connect(url, session_timeout=GUARD_S) as client,
+            anyio.create_task_group() as tasks,
+        ):
             for _ in range(CALLERS):
                 tasks.start_soon(count, client)
             for program in PROGRAMS:

@@ -18,7 +18,7 @@ from quorate.ops.common import Naming, administer
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import quorate as run_quorate
 from tests.helpers.nodeprocess import Cluster, a_cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -51,7 +51,7 @@ async def test_the_dashboard_waits_for_new_leaders_and_says_when_there_are_none(
             for question in questions:
                 nursery.start_soon(ask, question)
 
-    async with quorate.connect(cluster.url("n1"), session_timeout=60) as client:
+    async with quorate.connect(cluster.url("n1"), session_timeout=GUARD_S) as client:
         await client.admin("pause", True)
         await client.lock("held").acquire()
         await lead_at_n3(page)
@@ -70,7 +70,7 @@ async def test_commands_succeed_while_leaders_change_and_after_one_is_lost(
 ) -> None:
     """They run in this process, since an election may be over before another process has started."""
     monkeypatch.setattr("quorate.ops.common.ELECTION_S", 60.0)
-    common = Naming(url=cluster.url("n1"), timeout=60)
+    common = Naming(url=cluster.url("n1"), timeout=GUARD_S)
     commands = (status, group.ls, partial(primitive.info, "kept"), partial(slot.locate, "kept"))
 
     async def succeed(command) -> None:

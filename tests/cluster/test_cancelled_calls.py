@@ -10,6 +10,7 @@ import pytest
 from quorate.bench.cancellations.programs import PROGRAMS
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.loops import LOOPS
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -19,7 +20,7 @@ def test_cancelled_calls_leave_a_clusters_primitives_as_if_never_called(loop: st
     done = subprocess.run(
         [sys.executable, "-m", "quorate.bench.cancellations", "--url", quorate_url, "--count", "700",
          "--loop", loop],
-        cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=180, check=False,
+        cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=3 * GUARD_S, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     assert "nothing is left of them" in done.stdout
@@ -30,7 +31,7 @@ def test_nothing_that_an_interrupted_program_took_is_lost(style: str, quorate_ur
     done = subprocess.run(
         [sys.executable, "-m", "quorate.bench.cancellations", "--url", quorate_url, "--count", "100",
          "--interrupt", style],
-        cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=180, check=False,
+        cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=3 * GUARD_S, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     assert "nothing is lost" in done.stdout
@@ -68,6 +69,6 @@ assert signals
 def test_a_signal_at_the_start_of_a_finalizer_does_not_crash_the_program() -> None:
     done = subprocess.run(
         [sys.executable, "-c", IN_FINALIZERS], cwd=ROOT, env=environment(), capture_output=True, text=True,
-        timeout=180, check=False,
+        timeout=3 * GUARD_S, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr

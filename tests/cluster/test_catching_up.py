@@ -11,6 +11,7 @@ import trio
 
 import quorate
 from quorate.testing import Node, cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 ENTRIES = 10_000
@@ -64,7 +65,7 @@ async def test_a_node_that_was_down_for_long_catches_up_by_snapshot() -> None:
     async with cluster(groups=1) as running:
         *others, late = running.nodes
         late.kill()
-        with trio.fail_after(120):
+        with trio.fail_after(2 * GUARD_S):
             while not await is_cut(*others):
                 await write(others[0])
             await late.start()

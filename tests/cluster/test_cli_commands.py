@@ -13,7 +13,7 @@ import pytest
 
 from quorate.testing import Node, cluster
 from tests.helpers.devprocess import COMMAND, Run, environment, free_port, limit, quorate
-from tests.helpers.waiting import PAUSE_S, wait_until
+from tests.helpers.waiting import GUARD_S, PAUSE_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -60,7 +60,7 @@ def test_a_condition_that_is_not_met_is_code_4_and_changes_nothing(run: Run) -> 
 
 def test_an_entry_expires(run: Run) -> None:
     assert run("map", "put", "m", "brief", "x", "--ttl", "1s")[0] == 0
-    deadline = time.monotonic() + 15
+    deadline = time.monotonic() + GUARD_S
     while (code := run("map", "get", "m", "brief")[0]) != 3:
         assert code == 0
         assert time.monotonic() < deadline
@@ -92,7 +92,7 @@ def test_a_reader_that_goes_away_is_no_error(node: Node) -> None:
     command = " ".join((*COMMAND, "map", "items", "five", "-w", "jsonl"))
     done = subprocess.run(
         ["bash", "-c", f"{command} | true"], env=environment(QUORATE_URL=node.url), capture_output=True,
-        timeout=60, check=False,
+        timeout=GUARD_S, check=False,
     )  # fmt: skip
     assert done.stderr == b""
 
@@ -162,7 +162,7 @@ def test_a_terminal_tells_who_holds_a_lock_and_who_waits_for_it(run: Run, node: 
         assert holder.stdout is not None
         assert holder.stdout.readline() == "held\n"
         waiter = start_lock_run(node, "wanted", "true")
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + GUARD_S
         while len(rows := json.loads(run("primitive", "holders", "wanted", "-w", "json")[1])) < 2:
             assert time.monotonic() < deadline
             time.sleep(PAUSE_S)
@@ -188,7 +188,7 @@ def test_a_terminal_tells_who_holds_a_lock_and_who_waits_for_it(run: Run, node: 
         for one in (waiter, holder):
             if one is not None:
                 one.terminate()
-                one.communicate(timeout=30)
+                one.communicate(timeout=GUARD_S)
     assert run("primitive", "holders", "no-such-lock")[0] == 3
 
 
@@ -205,7 +205,7 @@ def test_the_child_of_lock_run_has_its_token_and_gives_the_exit_code(run: Run) -
 
 
 def test_a_lock_that_is_held_is_not_obtained(run: Run, node: Node) -> None:
-    holder = start_lock_run(node, "held", "sh", "-c", "echo up; sleep 60")
+    holder = start_lock_run(node, "held", "sh", "-c", "echo up; sleep 180")
     assert holder.stdout is not None
     holder.stdout.readline()
     shown = json.loads(run("lock", "show", "held", "-w", "json")[1])
@@ -214,7 +214,7 @@ def test_a_lock_that_is_held_is_not_obtained(run: Run, node: Node) -> None:
         code, out, err = run("lock", "run", "held", *options, "--", "echo", "never")
         assert (code, out, err) == (4, "", "quorate: the lock held was not obtained\n")
     holder.send_signal(signal.SIGTERM)
-    holder.communicate(timeout=30)
+    holder.communicate(timeout=GUARD_S)
     assert holder.returncode == 128 + signal.SIGTERM
     assert run("lock", "run", "held", "--no-wait", "--", "echo", "mine") == (0, "mine\n", "")
 
@@ -224,27 +224,17 @@ def test_an_interrupted_waiter_leaves_the_queue(
     run: Run, node: Node, number: signal.Signals, code: int
 ) -> None:
     name = f"queue{code}"
-    holder = start_lock_run(node, name, "sh", "-c", "echo up; sleep 60")
+    holder = start_lock_run(node, name, "sh", "-c", "echo up; sleep 180")
     assert holder.stdout is not None
     holder.stdout.readline()
     waiter = start_lock_run(node, name, "echo", "never")
-    wait_for_sessions(run, name, 2)
+    wait_until(lambda: run("lock", "waiting", name)[1] == "1\n")
     waiter.send_signal(number)
-    assert waiter.communicate(timeout=30) == ("", "")
+    assert waiter.communicate(timeout=GUARD_S) == ("", "")
     assert waiter.returncode == code
     holder.send_signal(signal.SIGTERM)
-    holder.communicate(timeout=30)
+    holder.communicate(timeout=GUARD_S)
     assert run("lock", "run", name, "--no-wait", "--", "echo", "mine") == (0, "mine\n", "")
-
-
-def wait_for_sessions(run: Run, name: str, count: int) -> None:
-    """Waits until a group has this many sessions, such as the holder and the waiter of a lock."""
-
-    def are_there() -> bool:
-        groups = json.loads(run("status", "-w", "json")[1])["groups"]
-        return any(group["sessions"] >= count for group in groups)
-
-    wait_until(are_there, 20, lambda: f"no command waits for {name}")
 
 
 def test_a_command_that_does_not_exist_releases_the_lock(run: Run) -> None:
@@ -261,7 +251,7 @@ def test_a_lost_session_stops_the_child_with_code_8(tmp_path: Path) -> None:
         assert holder.stdout is not None
         holder.stdout.readline()
         own.kill()
-        _, errors = holder.communicate(timeout=30)
+        _, errors = holder.communicate(timeout=GUARD_S)
         assert holder.returncode == 8
         # The shell, whose whole group was signalled, tells of its own child, too.
         assert errors.splitlines()[-1] == "quorate: lost the lock l while the command ran; it was stopped"

@@ -6,6 +6,8 @@ from __future__ import annotations
 import json
 import signal
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
 
@@ -15,6 +17,7 @@ import trio
 from quorate.router.client.client import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import COMMAND, Run, environment, limit, quorate
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -205,7 +208,7 @@ def test_an_interrupted_take_removes_nothing(
         while run("primitive", "info", name)[0] != 0:
             assert taker.poll() is None
         taker.send_signal(number)
-        assert taker.communicate(timeout=30) == ("", "")
+        assert taker.communicate(timeout=GUARD_S) == ("", "")
     assert taker.returncode == code
     run("queue", "offer", name, "x")
     assert run("queue", "poll", name) == (0, "x\n", "")
@@ -246,14 +249,14 @@ def test_the_leader_runs_its_command_and_is_seen_by_others(run: Run, node: Node)
         assert (name, seen["name"], seen["term"], seen["leader"]) == ("e", "e", int(term), {"host": "h1"})
         code, _, err = run("election", "run", "e", *limit("300ms"), "--", "true")
         assert (code, err) == (4, "quorate: the leadership of e was not obtained\n")
-        leader.communicate("\n", timeout=30)
+        leader.communicate("\n", timeout=GUARD_S)
         assert leader.returncode == 0
     assert run("election", "leader", "e") == (3, "", "")
 
 
 def test_ending_a_leadership_stops_the_command_with_code_8(run: Run, node: Node) -> None:
     with subprocess.Popen(
-        [*COMMAND, "election", "run", "ended", "--", "sh", "-c", "echo up; sleep 60"],
+        [*COMMAND, "election", "run", "ended", "--", "sh", "-c", "echo up; sleep 180"],
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         env=environment(QUORATE_URL=node.url),
     ) as leader:  # fmt: skip
@@ -266,7 +269,7 @@ def test_ending_a_leadership_stops_the_command_with_code_8(run: Run, node: Node)
                 return await client.election("ended").evict(candidate)
 
         assert trio.run(evict)
-        _, errors = leader.communicate(timeout=30)
+        _, errors = leader.communicate(timeout=GUARD_S)
     assert leader.returncode == 8
     last = errors.splitlines()[-1]
     assert last == "quorate: lost the leadership of ended while the command ran; it was stopped"
@@ -322,12 +325,16 @@ def test_another_number_of_partitions_is_rejected(run: Run) -> None:
 
 
 def test_top_shows_the_cluster_and_ends_by_its_count(run: Run) -> None:
-    code, out, _ = run("top", "--count", "20", "--interval", "50ms", "-w", "jsonl")
-    frames = [json.loads(line) for line in out.splitlines()]
-    assert (code, len(frames)) == (0, 20)
-    assert [group["leader"] for group in frames[-1]["groups"]] == ["n1"] * 5
-    # A rate needs two answers, which may take longer than the interval.
-    assert any(frame["entries_s"] is not None for frame in frames)
+    def shows_a_rate() -> bool:
+        code, out, _ = run("top", "--count", "5", "--interval", "50ms", "-w", "jsonl")
+        frames = [json.loads(line) for line in out.splitlines()]
+        assert (code, len(frames)) == (0, 5)
+        if all(frame["entries_s"] is None for frame in frames):
+            return False  # A rate needs two answers, which may take longer than all intervals.
+        assert [group["leader"] for group in frames[-1]["groups"]] == ["n1"] * 5
+        return True
+
+    wait_until(shows_a_rate)
 
 
 def test_an_interrupt_ends_top_and_watches_silently(node: Node) -> None:
@@ -338,7 +345,7 @@ def test_an_interrupt_ends_top_and_watches_silently(node: Node) -> None:
         assert top.stdout is not None
         top.stdout.readline()
         top.send_signal(signal.SIGINT)
-        _, errors = top.communicate(timeout=30)
+        _, errors = top.communicate(timeout=GUARD_S)
     assert (top.returncode, errors) == (130, "")
 
 
@@ -374,7 +381,7 @@ def test_a_position_of_a_deleted_primitive_is_rejected(run: Run) -> None:
     position = json.loads(out)["position"]
     run("primitive", "delete", "gone")
     for _ in range(2):
-        code, out, err = run("map", "watch", "gone", "--position", position, "--timeout", "5s")
+        code, out, err = run("map", "watch", "gone", "--position", position, "--timeout", f"{GUARD_S}s")
         assert (code, out, err.count("\n")) == (1, "", 1)
         run("map", "put", "gone", "k", "1")
 
@@ -409,24 +416,36 @@ def test_a_plan_for_a_balanced_cluster_says_that_there_is_nothing_to_do(run: Run
     assert err == "quorate: the cluster is balanced: there is nothing to do\n"
 
 
-def test_a_session_is_shown_with_what_it_holds_and_can_be_ended(run: Run, node: Node) -> None:
+@contextmanager
+def holding(node: Node, name: str, session_timeout: str) -> Iterator[tuple[subprocess.Popen[str], str]]:
+    """A ``lock run`` whose command runs, and its session."""
     with subprocess.Popen(
-        [*COMMAND, "lock", "run", "guard", "--session-timeout", "1s", "--", "sh", "-c",
-         "echo $QUORATE_SESSION; sleep 60"],
+        [*COMMAND, "lock", "run", name, "--session-timeout", session_timeout, "--", "sh", "-c",
+         "echo $QUORATE_SESSION; sleep 180"],
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         env=environment(QUORATE_URL=node.url),
     ) as holder:  # fmt: skip
         assert holder.stdout is not None
-        session = holder.stdout.readline().strip()
+        try:
+            yield holder, holder.stdout.readline().strip()
+        finally:
+            holder.terminate()
+
+
+def test_a_session_is_shown_with_what_it_holds_and_can_be_ended(run: Run, node: Node) -> None:
+    with holding(node, "shown", "1h") as (_, session):
         rows = json.loads(run("session", "ls", "-w", "json")[1])
         mine = next(row for row in rows if row["id"] == session)
         assert (mine["holdings"], mine["ending"], len(mine["groups"])) == (1, False, 1)
         code, out, _ = run("session", "show", session[:12], "-w", "json")
-        assert (code, json.loads(out)[0]["timeout_ms"]) == (0, 1000)
+        assert (code, json.loads(out)[0]["timeout_ms"]) == (0, 3_600_000)
         assert run("session", "end", session[:12]) == (0, "", "")
-        holder.communicate(timeout=30)
+        assert json.loads(run("session", "show", session, "-w", "json")[1])[0]["ending"]
+    with holding(node, "guard", "1s") as (holder, session):
+        assert run("session", "end", session)[0] in (0, 3)  # On a busy computer it may have expired.
+        holder.communicate(timeout=GUARD_S)
         assert holder.returncode == 8
-    assert run("lock", "run", "guard", "--timeout", "10s", "--", "true")[0] == 0
+    assert run("lock", "run", "guard", "--timeout", f"{GUARD_S}s", "--", "true")[0] == 0
 
 
 def test_an_unknown_session_is_code_3_and_a_bad_id_code_2(run: Run) -> None:

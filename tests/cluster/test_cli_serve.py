@@ -14,7 +14,7 @@ import pytest
 from quorate.bench.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port, quorate
 from tests.helpers.nodeprocess import refused
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -83,7 +83,7 @@ def test_it_ends_with_its_standard_input_if_asked(start: Start, tmp_path: Path) 
     node.wait_until_ready()
     assert node.process.stdin is not None
     node.process.stdin.close()
-    assert node.process.wait(timeout=30) == 0
+    assert node.process.wait(timeout=GUARD_S) == 0
 
 
 def test_a_settings_file_replaces_the_flags(start: Start, tmp_path: Path) -> None:

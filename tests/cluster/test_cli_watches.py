@@ -13,6 +13,7 @@ import pytest
 
 from quorate.testing import Node
 from tests.helpers.devprocess import COMMAND, Run, environment, limit
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -36,7 +37,7 @@ class Follower:
         """Stops it with a signal. Returns its exit code and standard error."""
         if self.process.poll() is None:
             self.process.send_signal(number)
-        _, errors = self.process.communicate(timeout=30)
+        _, errors = self.process.communicate(timeout=GUARD_S)
         return self.process.returncode, errors
 
 
@@ -138,7 +139,7 @@ def test_deleting_a_primitive_ends_its_watch(run: Run, follow: Callable[..., Fol
     watch = follow("set", "watch", "doomed", "--initial")
     watch.line()
     assert run("primitive", "delete", "doomed") == (0, "", "")
-    assert watch.process.wait(timeout=30) == 1
+    assert watch.process.wait(timeout=GUARD_S) == 1
     assert "deleted" in watch.end()[1]
 
 

@@ -12,6 +12,7 @@ import trio
 import quorate
 from quorate.testing import Cluster, Node
 from quorate.testing import cluster as a_cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 WAL_BYTES_MIN = 100_000
@@ -54,8 +55,8 @@ class Load:
 
 async def during_load(cluster: Cluster, load: Load, do: Callable[[], Awaitable[None]]) -> None:
     """Runs ``do`` while tasks write, and checks that writing continues and nothing is lost."""
-    async with cluster.client() as client:
-        with trio.fail_after(90):
+    async with cluster.client(session_timeout=GUARD_S) as client:
+        with trio.fail_after(2 * GUARD_S):
             async with trio.open_nursery() as tasks:
                 for task in range(TASKS):
                     tasks.start_soon(load.write, client, task)
@@ -135,7 +136,7 @@ async def no_help_for_a_lone_node(cluster: Cluster, load: Load, says: str) -> No
     await other.start()
     await started
     async with quorate.connect(healthy.url) as client:
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             await load.check(client)
             await client.counter("alone").increment()
             connected = [node["connected"] for node in (await client.status())["nodes"]]

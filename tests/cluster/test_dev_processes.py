@@ -14,23 +14,17 @@ from pathlib import Path
 import pytest
 
 from tests.helpers.devprocess import COMMAND, Dev, environment, free_port, quorate
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
 
-def gone(pid: int, seconds: float = 60.0) -> bool:
-    """Whether the process ends within ``seconds``; a zombie counts as ended."""
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        try:
-            state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
-        except FileNotFoundError:
-            return True
-        if state == "Z":
-            return True
-        time.sleep(0.02)
-    return False
+def is_gone(pid: int) -> bool:
+    """Whether the process has ended; a zombie counts as ended."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return True
 
 
 def wait_for_leaders(dev: Dev, count: int) -> None:
@@ -57,7 +51,7 @@ def test_three_nodes_serve_and_an_interrupt_leaves_nothing() -> None:
         assert subprocess.check_output(command, shell=True, cwd="/", text=True, env=environment()) == "1\n"
         assert dev.stop(signal.SIGINT) == 130
     assert dev.errors == []
-    assert all(gone(pid, 0.1) for pid in dev.pids.values())
+    assert all(is_gone(pid) for pid in dev.pids.values())
     assert not directory.exists()
 
 
@@ -81,7 +75,7 @@ def test_its_last_line_adds_a_node_which_returns_with_the_others(tmp_path: Path)
         assert quorate("counter", "get", "c", url=f"quorate://127.0.0.1:{port + 1}").stdout == "1\n"
         assert " serve --name n3 " in dev.wait_for("  .* serve .*")[0]
         assert quorate("member", "remove", "n2", url=dev.url).returncode == 0
-        assert gone(dev.pids["n2"])
+        wait_until(lambda: is_gone(dev.pids["n2"]))
         assert quorate("counter", "get", "c", url=dev.url).stdout == "1\n"
     removed, ended = dev.errors
     assert removed == "quorate: n2 was removed from the cluster"
@@ -100,8 +94,8 @@ def test_a_node_that_is_killed_is_reported_and_started_again() -> None:
     with Dev(nodes=3) as dev:
         dev.wait_until_ready()
         first = dev.pids["n2"]
-        dev.kill("n2")
         killed_at = time.monotonic()
+        dev.kill("n2")
         dev.wait_for("node: n2 ")
         assert time.monotonic() - killed_at >= 1.9
         assert dev.pids["n2"] != first
@@ -115,7 +109,7 @@ def test_nodes_end_with_dev_even_if_it_is_killed() -> None:
         directory = Path(dev.wait_for(r"node: n1 .* data=(\S+)")[1]).parent
         dev.wait_until_ready()
         dev.process.kill()
-        assert all(gone(pid) for pid in dev.pids.values())
+        wait_until(lambda: all(is_gone(pid) for pid in dev.pids.values()))
     assert directory.name.startswith("quorate-")
     shutil.rmtree(directory)
 
@@ -126,7 +120,7 @@ def test_a_port_that_is_taken_is_one_line_and_code_1() -> None:
         taken.bind(("127.0.0.1", port))
         taken.listen()
         dev = Dev(port=port)
-        assert dev.process.wait(timeout=30) == 1
+        assert dev.process.wait(timeout=GUARD_S) == 1
         dev.stop()
     hint = "address already in use; choose another port with --port"
     assert dev.errors == [f"quorate: 127.0.0.1:{port}: {hint}"]
@@ -138,15 +132,15 @@ def test_dev_restarts_nodes_under_nohup_with_a_full_disk() -> None:
     with open("/dev/full", "w") as full:
         process = subprocess.Popen(command, stdout=full, stderr=full, env=environment())
     try:
-        add = ("counter", "add", "c", "--wait", "30s")
+        add = ("counter", "add", "c", "--wait", f"{GUARD_S}s")
         assert quorate(*add, url=f"quorate://127.0.0.1:{port}").stdout == "1\n"
         process.send_signal(signal.SIGHUP)
         node = int(subprocess.check_output(["ps", "-o", "pid=", "--ppid", str(process.pid)]))
         os.kill(node, signal.SIGKILL)
-        assert gone(node)
+        wait_until(lambda: is_gone(node))
         assert quorate(*add, url=f"quorate://127.0.0.1:{port}").stdout == "2\n"
         process.terminate()
-        assert process.wait(timeout=30) == 0
+        assert process.wait(timeout=GUARD_S) == 0
     finally:
         process.kill()
         process.wait()

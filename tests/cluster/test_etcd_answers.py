@@ -16,6 +16,7 @@ from quorate.bench.etcd_api.recording import load
 from quorate.bench.nodes.process import NodeProcess
 from quorate.bench.peers.serving import free_ports
 from tests.helpers.devprocess import ROOT
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -29,7 +30,7 @@ def test_every_field_of_every_answer_is_that_of_etcd(tmp_path: Path) -> None:
         node.wait_until_ready()
         seen = list(load(ROOT / "tests" / "fixtures" / "etcd_answers.gz"))
         assert len(seen) > 800
-        with Connection(address, 60.0) as client:
+        with Connection(address, GUARD_S) as client:
             assert list(compare(seen, client)) == []
     finally:
         node.end()

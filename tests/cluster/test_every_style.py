@@ -28,6 +28,7 @@ from tests.cluster.async_programs import (
     STYLES,
     TOTALS,
 )
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -36,7 +37,7 @@ def test_programs_with_every_type_come_to_the_right_results_in_every_style_while
     with (
         ThreadPoolExecutor(len(STYLES) + 1) as pool,
         cluster(3, machines=["tests.cluster.show"]) as running,
-        running.blocking_client() as client,
+        running.blocking_client(session_timeout=GUARD_S) as client,
     ):
         prepare(client)
         done = [
@@ -65,7 +66,7 @@ def prepare(client: quorate.blocking.Client) -> None:
 def manage(running: Cluster, client: quorate.blocking.Client) -> None:
     """Kills a node, and a worker with an order, when all programs are in the middle of their work. Then does
     what they wait for."""
-    with running.blocking_client() as worker:
+    with running.blocking_client(session_timeout=GUARD_S) as worker:
         worker.work_queue("orders").take()
         client.latch("middle", count=MIDDLES).wait()
         client.latch("loss", count=1).count_down()

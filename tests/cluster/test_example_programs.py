@@ -25,6 +25,7 @@ import pytest
 import quorate.blocking
 import quorate.testing
 from tests.helpers.devprocess import ROOT, environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -40,7 +41,7 @@ class Example:
         )  # fmt: skip
         self._output = b""
 
-    def line(self, seconds: float = 30.0) -> str:
+    def line(self, seconds: float = GUARD_S) -> str:
         """Waits for the next line of output."""
         assert self.process.stdout is not None
         deadline = time.monotonic() + seconds
@@ -94,7 +95,7 @@ def test_the_service_registry_lists_running_instances(quorate_url: str) -> None:
 def test_the_configuration_example_prints_all_settings_and_each_change(quorate_url: str) -> None:
     def set_to(value: str) -> None:
         with example(quorate_url, "configuration", "set", "log_level", value) as setter:
-            assert setter.process.wait(timeout=30) == 0
+            assert setter.process.wait(timeout=GUARD_S) == 0
 
     set_to("info")
     with example(quorate_url, "configuration", "follow") as follower:
@@ -122,7 +123,7 @@ def test_the_nightly_job_runs_once_at_a_time(quorate_url: str) -> None:
         example(quorate_url, "nightly_job", "--seconds", "0.5") as two,
     ):
         for process in (one.process, two.process):
-            assert process.wait(timeout=60) == 0
+            assert process.wait(timeout=GUARD_S) == 0
         said = [(running.line(), running.line()) for running in (one, two)]
     tokens = [int(first.rpartition(" ")[2]) for first, _ in said]
     assert tokens[0] != tokens[1]
@@ -170,9 +171,9 @@ def test_a_worker_finishes_its_tasks_on_sigterm_and_leaves_the_others(
     ):
         assert worker.line() == "ready"
         assert adder.line() == "added [1, 2, 3, 4, 5, 6]"
-        until(lambda: tasks.stats().assigned == 4)
+        until(lambda: (stats := tasks.stats()).assigned + stats.completed >= 4)
         worker.process.terminate()
-        assert worker.process.wait(timeout=30) == 0
+        assert worker.process.wait(timeout=GUARD_S) == 0
         stats = tasks.stats()
         assert stats.assigned == 0
         assert 4 <= stats.completed == 6 - stats.ready
@@ -182,7 +183,7 @@ def test_a_waiting_worker_ends_on_sigterm(quorate_url: str, quorate_client: quor
     with example(quorate_url, "thumbnails", "work") as worker:
         until(lambda: quorate_client.work_queue("thumbnails").stats().waiting == 1)
         worker.process.terminate()
-        assert worker.process.wait(timeout=30) == 0
+        assert worker.process.wait(timeout=GUARD_S) == 0
 
 
 def test_a_follower_of_events_goes_on_where_a_killed_one_stopped(
@@ -219,7 +220,7 @@ def test_one_of_two_processes_computes_a_result_that_both_share(quorate_url: str
         )
         for _ in range(2)
     ]  # fmt: skip
-    said = [program.communicate(timeout=60)[0].splitlines() for program in programs]
+    said = [program.communicate(timeout=GUARD_S)[0].splitlines() for program in programs]
     assert sorted(map(len, said)) == [1, 2]
     assert len({lines[-1] for lines in said}) == 1
 
@@ -250,11 +251,11 @@ def test_the_outbox_ships_each_order_once_while_nodes_and_programs_are_killed() 
 
         def run(*arguments: str) -> str:
             with example(url, "outbox", *arguments) as running:
-                assert running.process.wait(timeout=120) == 0
+                assert running.process.wait(timeout=2 * GUARD_S) == 0
             return running.rest()[-1]
 
         def shipped() -> int:
-            parts = shop.transact((totals.get, "shipped"), (stock.get,), (shipping.size,), timeout=60)
+            parts = shop.transact((totals.get, "shipped"), (stock.get,), (shipping.size,), timeout=GUARD_S)
             assert sum(parts) == 290
             return parts[0]
 
@@ -355,7 +356,7 @@ class Server:
 
     def _connected(self, host: str) -> HTTPConnection | None:
         """A connection, or None if the server does not listen yet."""
-        connection = HTTPConnection(host, timeout=60)
+        connection = HTTPConnection(host, timeout=GUARD_S)
         try:
             connection.connect()
         except ConnectionRefusedError:
@@ -368,7 +369,7 @@ class Server:
     def stop(self) -> None:
         """Stops the server as a service manager does."""
         self.process.terminate()
-        assert self.process.wait(timeout=60) == 0, self._log.read_text()
+        assert self.process.wait(timeout=GUARD_S) == 0, self._log.read_text()
 
     def end(self) -> None:
         """Kills the server and its workers, if they still run."""
@@ -386,9 +387,9 @@ def server(log: Path, url: str, *command: str) -> Iterator[Server]:
         running.end()
 
 
-def until(probe: Callable[[], Any], check: Callable[[], None] = lambda: None, seconds: float = 60.0) -> Any:
+def until(probe: Callable[[], Any], check: Callable[[], None] = lambda: None) -> Any:
     """Waits until ``probe`` returns something true, and returns that."""
-    deadline = time.monotonic() + seconds
+    deadline = time.monotonic() + GUARD_S
     while not (found := probe()):
         check()
         assert time.monotonic() < deadline, "it took too long"
@@ -467,15 +468,15 @@ def test_each_file_is_counted_once_though_workers_are_killed_and_interrupted(
         assert workers.keys() == {*files, pipe}
         until(lambda: counts.size() == len(files))
         os.kill(workers[pipe], signal.SIGKILL)
-        assert program.communicate(timeout=60)[1].startswith("a worker was killed")
+        assert program.communicate(timeout=GUARD_S)[1].startswith("a worker was killed")
         assert program.returncode == 1
     with start() as program:
         assert program.stdout is not None
         assert program.stdout.readline().endswith(f"counts {pipe}\n")
         os.killpg(program.pid, signal.SIGINT)
         Path(pipe).write_text("word " * 100)
-        assert program.communicate(timeout=60) == ("", "")
+        assert program.communicate(timeout=GUARD_S) == ("", "")
         assert program.returncode == 130
     assert counts.get(pipe) == 100
     with start() as program:
-        assert program.communicate(timeout=60) == (f"{sum(files.values()) + 100} words\n", "")
+        assert program.communicate(timeout=GUARD_S) == (f"{sum(files.values()) + 100} words\n", "")

@@ -15,6 +15,7 @@ from quorate.bench.processes.faults_all import LOADED
 from quorate.bench.processes.judging import judge
 from quorate.bench.processes.network import CannotRun, Network, a_network
 from quorate.bench.processes.report import Run, page
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 NAMES = ("n1", "n2", "n3")
@@ -35,8 +36,9 @@ def network() -> Iterator[Network]:
 
 
 def test_histories_are_valid_under_faults_and_work_goes_on_after_healing(
-    network: Network, tmp_path: Path
+    network: Network, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("quorate.bench.processes.episode.PROGRESS_SECONDS", GUARD_S)
     assert set(FAULTS) <= set(LOADED)
     kinds = [REGISTRY[name] for name in FAULTS]
     plan = Plan(1, "short", len(NAMES), kinds, RECORDED, 20.0, LONGEST, pause=PAUSE)
@@ -46,7 +48,8 @@ def test_histories_are_valid_under_faults_and_work_goes_on_after_healing(
     assert {one.name for one in outcome.faults} == set(FAULTS)
     found = {name: verdict["verdict"] for name, verdict in outcome.verdicts.items()}
     assert found == dict.fromkeys(RECORDED, "valid")
-    assert sum(sample["writes"] for sample in outcome.samples) > 200
+    assert any(sample["writes"] for sample in outcome.samples if sample["at"] > outcome.faults[0].begin)
+    assert outcome.progress_seconds is not None, "writes work everywhere after healing"
     run = Run.begin(seed=1, minutes=1.0)
     run.outcomes.append(outcome)
     assert str(tmp_path) not in page(run)

@@ -21,6 +21,7 @@ from quorate.shards.ports.store import Batch
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore, StoreSettings
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = [
     pytest.mark.cluster, pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk"),
@@ -58,7 +59,7 @@ def fill(disk: Path) -> None:
 
 
 def ready_text(port: int) -> str:
-    with urllib.request.urlopen(f"http://127.0.0.1:{port}/readyz", timeout=5) as response:
+    with urllib.request.urlopen(f"http://127.0.0.1:{port}/readyz", timeout=GUARD_S) as response:
         return str(response.read().decode())
 
 
@@ -76,15 +77,15 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
             users = client.map("users")
             await users.put_many({"alice": bytes(4096), "dave": 1})
             await client.log("events").append("an event")
-            with trio.fail_after(30):
+            with trio.fail_after(GUARD_S):
                 while not (disk / "n1" / ".reserve").exists():  # Without it, the node would pause.
                     await trio.sleep(0.05)
             fill(disk)
-            with trio.fail_after(60):
+            with trio.fail_after(GUARD_S):
                 with pytest.raises(quorate.DiskFull, match="the disk of node n1 is full"):
                     while True:
                         await users.put("bob", bytes(4096))
-            with trio.fail_after(20):
+            with trio.fail_after(GUARD_S):
                 assert await users.get("alice") == bytes(4096)
                 assert await users.remove("alice")
                 # A program that starts now creates names that exist, and needs a lock that does not.
@@ -95,7 +96,7 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
                     await other.log("events").save("reader", 2)
             assert "[!] disk: it is full" in ready_text(port + 1)
             (disk / "other").unlink()
-            with trio.fail_after(60):
+            with trio.fail_after(GUARD_S):
                 while True:
                     try:
                         await users.put("carol", "is taken")
@@ -139,7 +140,7 @@ def test_a_table_that_finds_the_disk_full_only_delays_writes(disks: list[Path]) 
         room = found.f_bavail * found.f_frsize - store.space.reserve // 8 - (14 << 20)
         with (disk / "other").open("wb") as file:
             os.posix_fallocate(file.fileno(), 0, room)
-        until = time.monotonic() + 60
+        until = time.monotonic() + GUARD_S
         while write() or not store.space.has_room(1 << 20):  # RocksDB has not given up the table yet.
             assert time.monotonic() < until
             time.sleep(0.001)
@@ -185,10 +186,10 @@ def test_other_nodes_take_over_when_a_disk_is_full(disks: list[Path], tmp_path: 
         async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
             await write(client, 100)
             fill(disks[1])
-            with trio.fail_after(30):
+            with trio.fail_after(GUARD_S):
                 await write(client, 300)
             (disks[1] / "other").unlink()
-            with trio.fail_after(30):
+            with trio.fail_after(GUARD_S):
                 await write(client, 300)
             found = {key: value async for key, value in client.map("numbers").items()}
             assert found == written

@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from quorate import blocking
-from quorate.bench.nodes.cluster import NAMES
+from quorate.bench.nodes.cluster import NAMES, PEER_PORTS
 from quorate.testing import Cluster
 from tests.helpers.devprocess import quorate
 from tests.helpers.nodeprocess import a_cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -37,11 +37,16 @@ def test_nodes_killed_at_any_moment_of_founding_found_one_cluster(tmp_path: Path
         assert len({cluster.status(name=name)["cluster"] for name in NAMES}) == 1
 
 
+def listens(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
 def test_a_node_that_starts_late_completes_the_founding(tmp_path: Path) -> None:
     with a_cluster(tmp_path, groups=3) as cluster:
         cluster.start("n3")
         cluster.start("n1")
-        time.sleep(1.0)
+        wait_until(lambda: all(listens(cluster.port + PEER_PORTS + at) for at in (0, 2)))
         refused = quorate("status", "--timeout", "1s", url=cluster.url("n1"))
         assert refused.returncode == 5
         cluster.start("n2")
@@ -63,10 +68,10 @@ def test_a_frozen_node_is_disconnected_and_joins_again(quorate_cluster: Cluster)
     first, _, frozen = quorate_cluster.nodes
     frozen.freeze()
     with blocking.connect(first.url) as client:
-        wait_until(lambda: connected(client) == {"n1", "n2"}, 20)
+        wait_until(lambda: connected(client) == {"n1", "n2"})
         assert client.counter("still").increment() == 1
         frozen.thaw()
-        wait_until(lambda: connected(client) == {"n1", "n2", "n3"}, 20)
+        wait_until(lambda: connected(client) == {"n1", "n2", "n3"})
 
 
 def connected(client: blocking.Client) -> set[str]:
@@ -79,7 +84,7 @@ def test_invalid_input_on_its_ports_does_not_disturb_a_cluster(
 ) -> None:
     dice = random.Random(5)
     # A node that has returned gets its preferred leaderships back after some seconds.
-    deadline = time.monotonic() + 30
+    deadline = time.monotonic() + GUARD_S
     while len({group["leader"] for group in groups_of(quorate_client) if group["group"]}) < 3:
         assert time.monotonic() < deadline
         time.sleep(0.1)

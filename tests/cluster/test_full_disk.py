@@ -11,6 +11,7 @@ import trio
 import quorate
 from quorate.bench.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 ROOM_BYTES = 2_000_000
@@ -27,7 +28,7 @@ def test_a_node_with_a_full_disk_stops_with_one_line_and_loses_nothing(tmp_path:
     async def write_until_it_ends(node: NodeProcess) -> None:
         async with quorate.connect(f"quorate://127.0.0.1:{port}") as client, trio.open_nursery() as nursery:
             nursery.start_soon(write, client)
-            with trio.fail_after(30):
+            with trio.fail_after(GUARD_S):
                 while node.process.poll() is None:
                     await trio.sleep(0.02)
             nursery.cancel_scope.cancel()
@@ -39,7 +40,7 @@ def test_a_node_with_a_full_disk_stops_with_one_line_and_loses_nothing(tmp_path:
 
     async def check() -> None:
         async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
-            with trio.fail_after(60):
+            with trio.fail_after(GUARD_S):
                 found = {key async for key, _ in client.map("entries").items()}
         assert set(written) <= found <= {*written, len(written)}
 
@@ -50,7 +51,7 @@ def test_a_node_with_a_full_disk_stops_with_one_line_and_loses_nothing(tmp_path:
         limit = log.stat().st_size + ROOM_BYTES
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (limit, limit))
         trio.run(write_until_it_ends, node)
-        code = node.process.wait(timeout=30)
+        code = node.process.wait(timeout=GUARD_S)
     finally:
         node.end()
     assert (code, len(node.said().splitlines())) == (1, 1), node.said()

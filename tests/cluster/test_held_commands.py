@@ -19,10 +19,10 @@ import pytest
 
 from quorate.testing import Node
 from tests.helpers.devprocess import COMMAND, Run, environment, quorate
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
-UP = "echo up $$; exec sleep 60"
+UP = "echo up $$; exec sleep 180"
 UP_ALONE = (
     f"{sys.executable} -Sc s=__import__('signal');s.signal(2,s.SIG_DFL);print('up',flush=True);s.pause()"
 )
@@ -46,7 +46,7 @@ class Job:
     def line(self) -> str:
         """Waits for the next line of standard output."""
         assert self.process.stdout is not None
-        assert select.select([self.process.stdout], [], [], 30)[0]
+        assert select.select([self.process.stdout], [], [], GUARD_S)[0]
         return self.process.stdout.readline().rstrip("\n")
 
     def wait_until_up(self) -> int:
@@ -57,7 +57,7 @@ class Job:
 
     def end(self) -> tuple[int, str, str]:
         """Waits for the end. Returns the exit code and the remaining output."""
-        out, errors = self.process.communicate(timeout=30)
+        out, errors = self.process.communicate(timeout=GUARD_S)
         return self.process.returncode, out, errors
 
 
@@ -72,7 +72,7 @@ def job(
         if started.process.poll() is None:
             with suppress(ProcessLookupError):
                 os.killpg(started.process.pid, signal.SIGKILL)
-        started.process.communicate(timeout=30)
+        started.process.communicate(timeout=GUARD_S)
 
 
 def state(pid: int) -> str:
@@ -102,9 +102,9 @@ def is_held(run: Run, name: str) -> bool:
     return code == 0
 
 
-def wait_for_queue(run: Run, sessions: int) -> None:
-    """Waits until a group has this many sessions: the holder of the lock and its waiters."""
-    wait_until(lambda: f'"sessions": {sessions}' in run("status", "-w", "json")[1], 20)
+def wait_for_queue(run: Run, name: str, waiters: int) -> None:
+    """Waits until a lock has this many waiters."""
+    wait_until(lambda: run("lock", "waiting", name)[1] == f"{waiters}\n")
 
 
 def test_a_signal_at_any_moment_leaves_no_command_without_its_lock(node: Node) -> None:
@@ -128,7 +128,7 @@ def test_an_interrupted_wait_leaves_the_queue_at_once(node: Node, run: Run) -> N
     with job(node, "queue") as holder:
         holder.wait_until_up()
         waiting = [Job(node, "queue", UP) for _ in numbers]
-        wait_for_queue(run, 3)
+        wait_for_queue(run, "queue", 2)
         for one, number in zip(waiting, numbers, strict=True):
             one.process.send_signal(number)
         assert [one.end() for one in waiting] == [(128 + number, "", "") for number in numbers]
@@ -170,13 +170,13 @@ def test_a_command_of_another_user_is_reported_as_still_running(node: Node, run:
     if os.getuid() != 0 or not shutil.which("setpriv"):
         pytest.skip("needs root and setpriv, to run the command as another user")
     name, script = f"other{lost}", f"exec setpriv --reuid=65534 sh -c '{UP}'"
-    timeout = "1s" if lost else "10s"  # The shorter, the sooner it hears that its session was ended.
+    timeout = "1s" if lost else "1h"  # The shorter, the sooner it hears that its session was ended.
     weak = ("setpriv", "--bounding-set=-kill")
     with job(node, name, script, "--session-timeout", timeout, before=weak) as one:
         pid = one.wait_until_up()
         assert one.process.stderr is not None
         if lost:
-            assert run("session", "end", session_of(pid))[0] == 0
+            assert run("session", "end", session_of(pid))[0] in (0, 3)  # It may have expired.
             said = one.process.stderr.readline()
             assert f"lost the lock {name}, but the command cannot be stopped and runs on without it" in said
         else:
@@ -191,7 +191,7 @@ def test_a_command_of_another_user_is_reported_as_still_running(node: Node, run:
 
 @pytest.mark.parametrize("killed", ["front", "holder"])
 def test_a_command_does_not_outlive_a_quorate_that_is_killed(node: Node, killed: str) -> None:
-    script = "trap 'sleep 0.3; exit' TERM; sleep 60 & echo up $!; while :; do sleep 0.05; done"
+    script = "trap 'sleep 0.3; exit' TERM; sleep 180 & echo up $!; while :; do sleep 0.05; done"
     with job(node, killed, script) as one:
         pid = one.wait_until_up()
         front = one.process.pid
@@ -212,18 +212,23 @@ def test_as_process_1_it_reaps_orphans_and_ends_with_the_command(node: Node) -> 
     isolated = ("unshare", "--pid", "--fork", "--kill-child", "--mount-proc")
     if subprocess.run([*isolated, "true"], capture_output=True, check=False).returncode:
         pytest.skip("needs the right to make a pid namespace")
-    script = "(sleep 0 &); (setsid sleep 0 &); sleep 0.3; ps -eo stat= | grep -c Z; exit 4"
+    script = (
+        "for pid in $(sleep 0 & echo $!) $(setsid sleep 0 & echo $!); do "
+        "while [ -e /proc/$pid ]; do sleep 0.01; done; done; ps -eo stat= | grep -c Z; exit 4"
+    )
     # With this grace period, waiting for an orphan that has ended would take too long for the test.
     with job(node, "container", script, "--grace", "10m", before=isolated) as one:
         assert one.line() == "0"
         assert one.end() == (4, "", "")
 
 
-def test_nohup_applies_to_the_command_and_to_quorate(node: Node) -> None:
-    script = "echo up $$; kill -HUP $$; sleep 0.2; echo on"
+def test_nohup_applies_to_the_command_and_to_quorate(node: Node, tmp_path: Path) -> None:
+    sent = tmp_path / "sent"
+    script = f"echo up $$; kill -HUP $$; until [ -e {sent} ]; do sleep 0.05; done; echo on"
     with job(node, "nohup", script, before=("nohup",)) as one:
         one.wait_until_up()
         one.process.send_signal(signal.SIGHUP)
+        sent.touch()
         assert one.end()[:2] == (0, "on\n")
 
 
@@ -246,7 +251,7 @@ class Terminal:
 
     def wait_for(self, text: str) -> str:
         """Waits until the terminal shows ``text``. Returns the output before it."""
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + GUARD_S
         while text not in self._shown:
             assert select.select([self._keys], [], [], deadline - time.monotonic())[0], self._shown
             self._shown += os.read(self._keys, 4096).decode()
@@ -256,13 +261,13 @@ class Terminal:
     def close(self) -> None:
         """Closes the terminal like a closed window."""
         os.close(self._keys)
-        self.process.wait(timeout=30)
+        self.process.wait(timeout=GUARD_S)
 
 
 def test_at_a_terminal_passwords_and_job_control_work_and_the_lock_is_kept(node: Node, run: Run) -> None:
     terminal = Terminal(node)
     try:
-        script = 'read word < /dev/tty; echo "got $word $$."; exec sleep 60'
+        script = 'read word < /dev/tty; echo "got $word $$."; exec sleep 180'
         terminal.type(f"$Q lock run tty -- sh -c '{script}' < /dev/null | cat\n")
         terminal.wait_for("| cat\r\n")
         terminal.type("secret\n")
@@ -281,7 +286,7 @@ def test_at_a_terminal_passwords_and_job_control_work_and_the_lock_is_kept(node:
         with job(node, "tty") as holder:
             holder.wait_until_up()
             terminal.type("$Q lock run tty -- $UP; echo code $?\n")
-            wait_for_queue(run, 2)
+            wait_for_queue(run, "tty", 1)
             terminal.type("\x1a")
             terminal.wait_for("Stopped")
             terminal.wait_for("$ ")
@@ -301,8 +306,8 @@ def test_at_a_terminal_passwords_and_job_control_work_and_the_lock_is_kept(node:
         terminal.wait_for("$ ")
         terminal.type("echo code $?\n")
         terminal.wait_for("code 130")
-        terminal.type("$Q lock run tty -- $UP\n")
+        terminal.type("$Q lock run tty --session-timeout 1h -- $UP\n")  # So only a release frees the lock.
         terminal.wait_for("up\r\n")
     finally:
         terminal.close()
-    wait_until(lambda: not is_held(run, "tty"), 5)
+    wait_until(lambda: not is_held(run, "tty"))

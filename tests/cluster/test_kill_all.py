@@ -7,6 +7,7 @@ import trio
 
 import quorate
 from quorate.testing import Cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 SESSION_SECONDS = 60.0
@@ -72,7 +73,7 @@ async def load_while_all_are_killed(cluster: Cluster, url: str) -> Load:
     """Kills and restarts all nodes twice during the writes."""
     async with quorate.connect(url, session_timeout=SESSION_SECONDS) as client:
         load = Load(client)
-        with trio.fail_after(120):
+        with trio.fail_after(2 * GUARD_S):
             async with trio.open_nursery() as tasks:
                 for task in range(16):
                     tasks.start_soon(load.count)
@@ -114,6 +115,6 @@ async def test_acknowledged_writes_survive_a_kill_of_all_nodes_and_none_counts_t
         load.patient = client.counter("patient")
         load.impatient = client.counter("impatient")
         load.entries = client.map("entries")
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             await load.check()
             assert (await client.status(hashes=True))["hashes_missing"] == []

@@ -20,6 +20,7 @@ from quorate.router.certificates import Tls
 from tests.helpers.devprocess import ROOT, quorate
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
 from tests.helpers.fake_pods import NAMESPACE, Pods, path
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 _NO_TLS = Tls()
@@ -54,7 +55,7 @@ def holds(api: FakeKubernetes, plural: str, name: str, type_: str) -> bool:
 
 
 async def until(holds: Callable[[], bool], what: Callable[[], object] = lambda: "") -> None:
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + 2 * GUARD_S
     while True:
         if await trio.to_thread.run_sync(holds):
             return

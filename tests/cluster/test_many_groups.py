@@ -11,6 +11,7 @@ import trio
 
 import quorate
 from quorate.testing import Cluster, cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 GROUPS = 200
@@ -36,7 +37,7 @@ async def usages(running: Cluster) -> list[dict[str, Any]]:
     found = []
     for node in running.nodes:
         async with quorate.connect(node.url) as client:
-            with trio.fail_after(20):
+            with trio.fail_after(GUARD_S):
                 # A leadership that is handed over just then leaves its group without a leader for a moment.
                 while not (status := await client.status())["ready"]:
                     await trio.sleep(0.1)
@@ -61,13 +62,14 @@ async def test_idle_groups_cost_little(running: Cluster) -> None:
 async def test_every_group_serves(running: Cluster) -> None:
     async with running.client() as client:
         counters = [client.counter(f"c{at}") for at in range(3 * GROUPS)]
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             async with trio.open_nursery() as nursery:
                 for counter in counters:
                     nursery.start_soon(counter.increment)
             assert [await counter.get() for counter in counters[::20]] == [1] * len(counters[::20])
-        leaders = {group["leader"] for group in (await client.status())["groups"]}
-        assert leaders == {1, 2, 3}
+        with trio.fail_after(GUARD_S):  # A group has no leader while the balancer moves its leadership.
+            while {group["leader"] for group in (await client.status())["groups"]} != {1, 2, 3}:
+                await trio.sleep(0.1)
 
 
 async def test_a_hammered_group_leaves_the_others_their_share(running: Cluster) -> None:
@@ -88,7 +90,7 @@ async def test_a_hammered_group_leaves_the_others_their_share(running: Cluster) 
             for _ in range(WRITES_EACH):
                 await counter.increment()
 
-        with trio.fail_after(120):
+        with trio.fail_after(2 * GUARD_S):
             async with trio.open_nursery() as hammerers:
                 for at in range(HAMMERERS):
                     hammerers.start_soon(hammer, at)

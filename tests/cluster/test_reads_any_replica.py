@@ -17,6 +17,7 @@ import quorate
 from quorate.bench.streams.trio_runtime import TrioRuntime
 from quorate.bench.workloads.reads import ReadWorkload
 from quorate.testing import Cluster, Node
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 READS = int(os.environ.get("QUORATE_READS", "4000"))
@@ -51,7 +52,7 @@ async def read_while_leaders_die(cluster: Cluster, namespace: str) -> tuple[Read
     async def use(number: int) -> None:
         async with (
             quorate.connect(
-                cluster.nodes[number % 3].url, namespace=namespace, session_timeout=60
+                cluster.nodes[number % 3].url, namespace=namespace, session_timeout=GUARD_S
             ) as client,
             trio.open_nursery() as nursery,
         ):

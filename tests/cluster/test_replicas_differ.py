@@ -22,6 +22,7 @@ from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as run_quorate
+from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.monitoring.test_monitoring import ask
 
 pytestmark = pytest.mark.cluster
@@ -111,7 +112,7 @@ def change_a_value(config: NodeConfig) -> None:
 
 
 async def test_a_wrong_replica_is_named_without_being_asked_and_can_be_built_anew(tmp_path: Path) -> None:
-    with trio.fail_after(90):
+    with trio.fail_after(2 * GUARD_S):
         async with three_nodes(tmp_path) as nodes:
             async with quorate.connect(nodes.url) as client:
                 await client.map("users").put_many({f"k{at}": "right" for at in range(50)})

@@ -14,6 +14,7 @@ import quorate.blocking
 from quorate.bench.nodes.process import NodeProcess
 from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
+from tests.helpers.waiting import GUARD_S
 
 
 def serve(data: Path, port: int, *more: str) -> NodeProcess:
@@ -72,7 +73,7 @@ def test_a_connected_program_goes_on_with_the_cluster_that_took_over(way: str, t
             await nursery.start(watch)
             nursery.start_soon(wait)
             await trio.to_thread.run_sync(take_over)
-            with trio.fail_after(30):
+            with trio.fail_after(GUARD_S):
                 assert await users.get("alice") == 1
                 assert await visits.add(1) == 3
                 assert grant.lost
@@ -149,7 +150,7 @@ def test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones(tmp_path: 
         ends: list[str] = []
 
         async def until(count: int) -> None:
-            with trio.fail_after(30):
+            with trio.fail_after(GUARD_S):
                 while len(got) < count:
                     await trio.sleep(0.01)
 
@@ -178,7 +179,7 @@ def test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones(tmp_path: 
             while await log.saved("c") != 5:
                 await trio.sleep(0.01)
             await trio.to_thread.run_sync(restore)
-            with trio.fail_after(30):
+            with trio.fail_after(GUARD_S):
                 await log.append("new")
             await until(6)
             assert got == ["a", "b", "lost", "lost", "lost", "new"]

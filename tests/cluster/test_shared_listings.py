@@ -12,6 +12,7 @@ import pytest
 import quorate
 import quorate.blocking
 from quorate.testing import Node
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -76,7 +77,7 @@ def test_a_thread_with_an_event_loop_can_iterate_like_any_other(node: Node) -> N
             assert list(client.set("iterated in a loop")) == [1]
             jobs = client.work_queue("worked on in a loop")
             jobs.submit_many(range(2))
-            tasks = jobs.work(timeout=30)
+            tasks = jobs.work(timeout=GUARD_S)
             first = next(tasks)
             waiting = asyncio.get_running_loop().run_in_executor(None, next, tasks)
             first.complete()

@@ -19,12 +19,12 @@ import pytest
 from quorate.blocking import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import COMMAND, Run, environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
 HOSTILE = """zoë's $(touch HIT) `touch HIT`; touch HIT !! "~*\\ :x"""
 """Run by a shell that does not quote it rightly, it creates the file ``HIT``."""
-LIMIT_S = 60.0
 _TAKE_TERMINAL = """
 import fcntl, os, sys, termios
 fcntl.ioctl(0, termios.TIOCSCTTY, 0)
@@ -58,7 +58,7 @@ class Shell:
         program.chmod(0o755)
         more = {
             "PATH": f"{folder}:{os.environ['PATH']}", "QUORATE_URL": node.url, "HOME": str(folder),
-            "QUORATE_COMPLETION_TIMEOUT": f"{LIMIT_S}s", "TERM": "xterm", "LC_ALL": "C.UTF-8",
+            "QUORATE_COMPLETION_TIMEOUT": f"{GUARD_S}s", "TERM": "xterm", "LC_ALL": "C.UTF-8",
             "XDG_CONFIG_HOME": str(folder),
         }  # fmt: skip
         self._terminal, inner = pty.openpty()
@@ -75,7 +75,7 @@ class Shell:
         """Types a line, and returns the arguments that ``quorate`` got."""
         typed = self.folder / "typed"
         os.write(self._terminal, keys.encode())
-        deadline = time.monotonic() + LIMIT_S
+        deadline = time.monotonic() + GUARD_S
         while not typed.exists():
             assert time.monotonic() < deadline, self.shown.decode(errors="replace")
             if select.select([self._terminal], [], [], 0.05)[0]:
@@ -127,7 +127,7 @@ def test_a_shell_completes_and_quotes_every_name(shell: Callable[[str], Shell], 
 def test_names_of_users_roles_tokens_namespaces_and_sessions_are_completed(
     run: Run, node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv("QUORATE_COMPLETION_TIMEOUT", f"{LIMIT_S}s")
+    monkeypatch.setenv("QUORATE_COMPLETION_TIMEOUT", f"{GUARD_S}s")
     assert run("role", "set", "editor", "write")[0] == 0
     assert run("user", "set", "ann", "editor")[0] == 0
     assert run("token", "create", "ann")[0] == 0

@@ -11,9 +11,9 @@ import quorate.blocking
 from quorate.bench.nodes.cluster import NAMES
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.nodeprocess import a_cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
-PATIENCE_S = 60.0
 
 
 def test_a_running_cluster_changes_over_to_tls_without_an_outage(tmp_path: Path) -> None:
@@ -29,16 +29,16 @@ def test_a_running_cluster_changes_over_to_tls_without_an_outage(tmp_path: Path)
             for name in NAMES:
                 files = [f"--tls-cert={certs}/{name}.crt", f"--tls-key={certs}/{name}.key"]
                 cluster.nodes.pop(name).end()
-                client.counter("c").increment(timeout=PATIENCE_S)
+                client.counter("c").increment(timeout=GUARD_S)
                 cluster.start(name, more=[*files, f"--tls-ca={certs}/ca.crt", *more])
                 cluster.wait_until_ready(name)
-                client.counter("c").increment(timeout=PATIENCE_S)
+                client.counter("c").increment(timeout=GUARD_S)
 
         cluster.start(*NAMES)
         cluster.wait_until_ready(*NAMES)
-        with quorate.blocking.connect(cluster.url()) as plain:
+        with quorate.blocking.connect(cluster.url(), session_timeout=GUARD_S) as plain:
             restart_each(plain, "--allow-plaintext")
             tls = quorate.Tls(certs / "ca.crt", certs / "alice.crt", certs / "alice.key")
-            with quorate.blocking.connect(cluster.url(), tls=tls) as secured:
+            with quorate.blocking.connect(cluster.url(), tls=tls, session_timeout=GUARD_S) as secured:
                 restart_each(secured)
-                assert secured.counter("c").get(timeout=PATIENCE_S) == 4 * len(NAMES)
+                assert secured.counter("c").get(timeout=GUARD_S) == 4 * len(NAMES)

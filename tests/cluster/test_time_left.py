@@ -7,23 +7,24 @@ import trio
 
 import quorate
 from quorate.testing import Cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
 
 async def test_time_goes_on_without_commands(quorate_cluster: Cluster, quorate_namespace: str) -> None:
     async with quorate_cluster.client(namespace=quorate_namespace) as client:
-        entries, lease = client.map("entries", pinned=True), await client.kv("leases").grant(60)
-        await entries.put("k", 1, ttl=60)
+        entries, lease = client.map("entries", pinned=True), await client.kv("leases").grant(600)
+        await entries.put("k", 1, ttl=600)
         put = trio.current_time()
         for pause in (0.5, 3.0):  # After a while, the groups rest.
             await trio.sleep(pause)
-            most = 60.01 - (trio.current_time() - put)
+            most = 600.01 - (trio.current_time() - put)
             left, info = await entries.ttl("k"), await lease.info()
             assert left is not None
             assert info is not None
             assert 0 < left <= most
             assert 0 < info.left <= most
-            with trio.fail_after(60):  # Followers hear the time from their leader.
-                while (await entries.ttl("k", read=quorate.Stale(max_age=30))) > most:
+            with trio.fail_after(GUARD_S):  # Followers hear the time from their leader.
+                while (await entries.ttl("k", read=quorate.Stale(max_age=GUARD_S))) > most:
                     await trio.sleep(0.01)

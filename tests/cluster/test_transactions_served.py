@@ -12,6 +12,7 @@ import quorate
 import quorate.blocking
 from quorate import step
 from tests.helpers.devprocess import quorate as command
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -31,7 +32,8 @@ def test_threads_sell_no_more_than_there_is(client) -> None:
         sold = 0
         while had := stock.get():
             try:
-                shop.transact((stock.compare_and_set, had, had - 1), step(shipping.submit, had), timeout=60)
+                steps = (stock.compare_and_set, had, had - 1), step(shipping.submit, had)
+                shop.transact(*steps, timeout=GUARD_S)
                 sold += 1
             except quorate.NotApplied as error:
                 assert error.index == 0
@@ -49,7 +51,7 @@ def test_a_thread_gets_blocking_tasks_and_grants_and_gives_them_back(client) -> 
     assert isinstance(task, quorate.blocking.Task) and isinstance(grant, quorate.blocking.Grant)
     with grant, jobs.take() as other:
         steps = (jobs.complete_many, [task]), (other.complete,), (grant.release,), (audit.append, 1)
-        assert client.submit(shop.transact, *steps).result(60) == ([True], True, True, 0)
+        assert client.submit(shop.transact, *steps).result(GUARD_S) == ([True], True, True, 0)
     assert (jobs.stats().completed, till.holder()) == (2, None)
     with pytest.raises(TypeError, match="give it to transact"):
         shop.transact(step(audit.append, 1, timeout=5))
@@ -100,7 +102,7 @@ def test_what_lies_together_moves_as_a_whole_while_transactions_go_on(node, clie
         moving, count = pool.submit(command, "slot", "move", str(place["slot"]), str(other), url=node.url), 0
         while not moving.done() or count < 5:
             count += 1
-            assert shop.transact((left.add, -1), (right.add, 1), timeout=60) == (-count, count)
+            assert shop.transact((left.add, -1), (right.add, 1), timeout=GUARD_S) == (-count, count)
         assert moving.result().returncode == 0, moving.result().stderr
     rows = json.loads(run("locate", "--together", shop.key, "right", "-w", "json")[1])
     assert (rows[0]["slot"], rows[0]["group"]) == (place["slot"], other)

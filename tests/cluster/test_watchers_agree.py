@@ -25,6 +25,7 @@ from quorate.testing import Cluster
 from tests.cluster.test_reads_any_replica import busiest
 from tests.cluster.watcher import Change, watch
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 CUT_SECONDS = float(os.environ.get("QUORATE_CUT_SECONDS", "4"))
@@ -46,6 +47,12 @@ class Load:
         self.written: list[tuple[int, str, object]] = []
         """Revision, key and value of each change."""
         self.is_over = False
+
+    async def go_on(self) -> None:
+        """Waits until the writers have made as many more changes as they have keys."""
+        wanted = len(self.written) + WRITERS * KEYS
+        while len(self.written) < wanted:
+            await trio.sleep(PAUSE_SECONDS)
 
     async def write(self, client: quorate.Client, writer: int) -> None:
         """Changes entries until it is over, then sets each to ``end``."""
@@ -94,7 +101,7 @@ async def watch_and_disturb(
     async def use(number: int, all_started: list[trio.Event]) -> None:
         node = cluster.nodes[number % 3]
         async with (
-            quorate.connect(node.url, namespace=namespace, session_timeout=60) as client,
+            quorate.connect(node.url, namespace=namespace, session_timeout=GUARD_S) as client,
             trio.open_nursery() as nursery,
         ):
             for started in all_started:
@@ -102,7 +109,7 @@ async def watch_and_disturb(
 
     async with (
         trio.open_nursery() as nursery,
-        cluster.client(namespace=namespace, session_timeout=60) as client,
+        cluster.client(namespace=namespace, session_timeout=GUARD_S) as client,
     ):
         started = [[trio.Event() for _ in range(WATCHERS)] for _ in range(CLIENTS)]
         for number in range(CLIENTS):
@@ -113,19 +120,19 @@ async def watch_and_disturb(
         async with trio.open_nursery() as writers:
             for writer in range(WRITERS):
                 writers.start_soon(load.write, client, writer)
-            await trio.sleep(1)
+            await load.go_on()
             process.send_signal(signal.SIGSTOP)
             await trio.sleep(CUT_SECONDS)
             process.send_signal(signal.SIGCONT)
-            await trio.sleep(0.5)
+            await load.go_on()
             leader = await busiest(cluster, client)
             follower = next(node for node in cluster.nodes if node is not leader)
             leader.kill()
             await leader.start()
-            await trio.sleep(1)
+            await load.go_on()
             follower.kill()
             await follower.start()
-            await trio.sleep(1)
+            await load.go_on()
             load.is_over = True
     return logs, load
 
@@ -141,7 +148,7 @@ async def test_a_hundred_watchers_agree_entry_by_entry_whatever_is_cut_off_or_ki
             assert process.stdout is not None
             assert await trio.to_thread.run_sync(process.stdout.readline) == "watching\n"
             logs, load = await watch_and_disturb(quorate_cluster, quorate_namespace, process)
-            assert await trio.to_thread.run_sync(partial(process.wait, 60)) == 0
+            assert await trio.to_thread.run_sync(partial(process.wait, GUARD_S)) == 0
     assert len(logs) == CLIENTS * WATCHERS
     first = by_partition(logs[0])
     assert all(kind == "put" for _, _, kind, _, _ in logs[0])

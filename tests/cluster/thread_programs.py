@@ -22,6 +22,7 @@ from tests.cluster.async_programs import (
     TOTALS,
 )
 from tests.cluster.show import Show
+from tests.helpers.waiting import GUARD_S
 
 STYLE: Final = "threads"
 
@@ -167,7 +168,10 @@ PROGRAMS: Final = (meet, crawl, pack, bill, remind, preside, follow, sell, pay, 
 
 def run(url: str) -> None:
     """Runs all programs at the same time, each in a thread of its own."""
-    with ThreadPoolExecutor(CALLERS + len(PROGRAMS)) as pool, quorate.blocking.connect(url) as client:
+    with (
+        ThreadPoolExecutor(CALLERS + len(PROGRAMS)) as pool,
+        quorate.blocking.connect(url, session_timeout=GUARD_S) as client,
+    ):
         futures = [pool.submit(count, client) for _ in range(CALLERS)]
         futures += [pool.submit(program, client) for program in PROGRAMS]
         for future in wait(futures, LIMIT_S, FIRST_EXCEPTION).done:

@@ -15,6 +15,7 @@ from pathlib import Path
 import trio
 
 import quorate
+from tests.helpers.waiting import GUARD_S
 
 Change = tuple[int, int, str, str, object]
 """Partition, revision, kind, key and value of an event."""
@@ -50,7 +51,7 @@ async def tell_all(url: str, name: str, keys: int) -> list[Change]:
         print("watching", flush=True)
 
     started = trio.Event()
-    async with quorate.connect(url, session_timeout=60) as client, trio.open_nursery() as nursery:
+    async with quorate.connect(url, session_timeout=GUARD_S) as client, trio.open_nursery() as nursery:
         nursery.start_soon(tell, started)
         return await watch(client, name, keys, started)
 

@@ -11,6 +11,8 @@ from shutil import copytree, ignore_patterns
 
 import pytest
 
+from tests.helpers.waiting import GUARD_S
+
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "docs" / "adding-a-primitive.md").read_text(encoding="utf-8")
 BLOCK = re.compile(
@@ -56,7 +58,7 @@ def run(copy: Path, *command: str) -> None:
     """Runs Python in the copy, whose packages come before the installed ones."""
     done = subprocess.run(
         [sys.executable, *command], cwd=copy, env={**os.environ, "PYTHONPATH": str(copy)},
-        capture_output=True, text=True, timeout=120, check=False,
+        capture_output=True, text=True, timeout=2 * GUARD_S, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
 

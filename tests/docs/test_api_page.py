@@ -14,6 +14,7 @@ import pytest
 import quorate
 import quorate.testing
 from tests.helpers.devprocess import ROOT, environment
+from tests.helpers.waiting import GUARD_S
 
 PAGE = (ROOT / "docs" / "api.md").read_text(encoding="utf-8")
 
@@ -68,6 +69,7 @@ def test_each_column_of_the_styles_is_a_program(quorate_url: str, style: str) ->
     head.append("def main():" if style == "threads" else "async def main():")
     done = subprocess.run(
         [sys.executable, "-W", "error", "-c", "\n".join([*head, *body, start])],
-        env=environment(QUORATE_URL=quorate_url), capture_output=True, text=True, timeout=60, check=False,
+        env=environment(QUORATE_URL=quorate_url), capture_output=True, text=True, timeout=GUARD_S,
+        check=False,
     )  # fmt: skip
     assert (done.returncode, done.stdout) == (0, "3\n"), done.stderr

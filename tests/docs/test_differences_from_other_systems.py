@@ -11,6 +11,7 @@ import pytest
 import quorate
 import quorate.blocking
 from quorate.testing import Node
+from tests.helpers.waiting import GUARD_S
 
 SHORT_S = 0.2
 """How long a call may wait that waits for ever."""
@@ -130,7 +131,7 @@ def test_the_tail_of_a_log_begins_with_its_loop_or_where_the_caller_says(node: N
 def test_the_lock_of_a_key_does_not_stop_writes(client: quorate.blocking.Client) -> None:
     entries = client.map("hazelcast map")
     with entries.lock("a"):
-        assert client.submit(entries.put, "a", 1).result(timeout=30)
+        assert client.submit(entries.put, "a", 1).result(timeout=GUARD_S)
 
 
 def test_a_full_queue_raises_an_error_and_does_not_wait(client: quorate.blocking.Client) -> None:

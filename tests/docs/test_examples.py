@@ -16,6 +16,7 @@ import pytest
 
 from quorate.testing import Node
 from tests.helpers.devprocess import ROOT, environment, loaded_command, program
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -106,7 +107,7 @@ def test_example_does_what_it_shows(
             options = ["-p", "no:trio", "-o", "asyncio_default_fixture_loop_scope=function"]
             command = [sys.executable, "-W", "error", "-m", "pytest", *options]
         done = subprocess.run(
-            command, cwd=directory, env=env, capture_output=True, text=True, timeout=120, check=False
+            command, cwd=directory, env=env, capture_output=True, text=True, timeout=2 * GUARD_S, check=False
         )
         assert done.returncode == 0, done.stdout + done.stderr
         return
@@ -115,7 +116,7 @@ def test_example_does_what_it_shows(
     script = "".join(f"{command}\necho '{MARK}'\n" for command, _ in steps)
     done = subprocess.run(
         ["bash", "-c", f"exec 2>&1\n{script}"], cwd=directory, env=env, capture_output=True, text=True,
-        timeout=120, check=False, stdin=subprocess.DEVNULL,
+        timeout=2 * GUARD_S, check=False, stdin=subprocess.DEVNULL,
     )  # fmt: skip
     outputs = done.stdout.split(f"{MARK}\n")
     for (command, shown), seen in zip(steps, outputs, strict=False):

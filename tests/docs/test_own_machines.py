@@ -15,6 +15,7 @@ from quorate.bench.nodes.cluster import NAMES
 from quorate.primitives.errors import CommandRefused, UpgradeNeeded
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.nodeprocess import Cluster, a_cluster
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 PAGE = (ROOT / "docs" / "own-machines.md").read_text(encoding="utf-8")
@@ -27,7 +28,7 @@ def run(directory: Path, *command: str, url: str = "") -> str:
     """Runs Python where the page's files are, and returns what it printed."""
     done = subprocess.run(
         [sys.executable, *command], cwd=directory, env=environment(QUORATE_URL=url),
-        capture_output=True, text=True, timeout=60, check=False,
+        capture_output=True, text=True, timeout=GUARD_S, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout

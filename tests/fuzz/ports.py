@@ -24,6 +24,7 @@ from tests.fuzz.conversations import NODE, of_browsers, of_clients, of_nodes
 from tests.fuzz.disorder import disordered
 from tests.fuzz.hostile_tls import client, converse, signed
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S
 
 HOST: Final = "127.0.0.1"
 CONNECTIONS: Final = 40
@@ -31,8 +32,6 @@ CONNECTIONS: Final = 40
 TOGETHER: Final = 8
 PATIENCE_S: Final = 0.5
 """How long to wait for a node's reply. Whatever it does not answer is left."""
-ANSWER_S: Final = 60.0
-"""For a client that keeps to the protocol, on a computer that has much else to do."""
 _PORTS: Final = ("client", "peer", "admin", "health")
 _SPOKEN: Final = dict(zip(_PORTS, (of_clients(), of_nodes(), of_browsers(), of_browsers()), strict=True))
 """The conversations that belong to each port."""
@@ -63,14 +62,14 @@ class Served:
         assert self.process.process.poll() is None, f"the node has ended: {self.process.said()}"
         url = f"quorate://{HOST}:{self.ports['client']}"
         with quorate.blocking.connect(url, tls=self.tls) as one:
-            one.counter("served").add(1, timeout=ANSWER_S)
+            one.counter("served").add(1, timeout=GUARD_S)
         for port, path in (("health", "livez"), ("admin", "metrics")):
             context = None
             if port == "admin" and self.certificates is not None:
                 context = client(self.certificates, "alice")
             scheme = "http" if context is None else "https"
             asked = f"{scheme}://{HOST}:{self.ports[port]}/{path}"
-            with urlopen(asked, timeout=ANSWER_S, context=context) as answer:
+            with urlopen(asked, timeout=GUARD_S, context=context) as answer:
                 assert answer.status == 200
         assert not self.process.said(), self.process.said()
 
@@ -99,7 +98,7 @@ def talk(node: Served, port: str, seed: str) -> None:
     spoken = _SPOKEN[random.choice((port, port, port, *_PORTS))]
     others = [message for one in spoken for message in one]
     messages = disordered(random.choice(spoken), random, others)
-    with suppress(OSError), socket.create_connection((HOST, node.ports[port]), ANSWER_S) as stream:
+    with suppress(OSError), socket.create_connection((HOST, node.ports[port]), GUARD_S) as stream:
         stream.settimeout(PATIENCE_S)
         certificates = node.certificates
         if certificates is not None and random.randrange(5):

@@ -32,6 +32,7 @@ from quorate.raftgroup.types import Index
 from quorate.router.slots import partition_of_key, slot_of_partition
 from quorate.shards.ports.requests import Origin
 from tests.fuzz.asking import GROUP, Asking
+from tests.helpers.waiting import GUARD_S
 
 TYPE = MapMachine.TYPE
 VALUE = encode_value("value")
@@ -210,7 +211,7 @@ async def test_a_wrong_command_among_many_is_refused_to_its_caller_alone(tmp_pat
                 await entries._port.command(entries._ref, Op.PUT, [b"key"], VALUE, key=b"key")
             refused.append(number)
 
-        with trio.fail_after(20):
+        with trio.fail_after(GUARD_S):
             await together([partial(put, number) for number in range(50)])
             assert len(refused) == 5
             assert await entries.size() == 46

@@ -16,11 +16,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from tests.helpers.waiting import GUARD_S
+
 BROWSER, DRIVER = "chromium", "chromedriver"
 _STARTED = re.compile(r"successfully on port (\d+)|IPv4 port not available")
 PACKAGES = ("chromium", "chromium-driver")
 INSTALL_SECONDS = 300
-START_SECONDS = 60
 
 
 def missing() -> str:
@@ -57,7 +58,7 @@ class Browser:
         request = urllib.request.Request(self._session + path, data, method=method)
         request.add_header("content-type", "application/json")
         try:
-            with urllib.request.urlopen(request, timeout=START_SECONDS) as answer:
+            with urllib.request.urlopen(request, timeout=GUARD_S) as answer:
                 return json.load(answer)["value"]
         except urllib.error.HTTPError as error:
             raise AssertionError(json.load(error)["value"]["message"]) from None
@@ -92,7 +93,7 @@ class Browser:
         """What the page says."""
         return str(self.run("return document.body.innerText"))
 
-    def wait(self, script: str, seconds: float = 30) -> None:
+    def wait(self, script: str, seconds: float = GUARD_S) -> None:
         """Waits until the script returns something true."""
         began = time.monotonic()
         while not self.run(script):
@@ -100,7 +101,7 @@ class Browser:
             assert waited < seconds, f"not within {seconds} s: {script}\n{self.text()}"
             time.sleep(0.05)
 
-    def wait_for(self, text: str, seconds: float = 30) -> None:
+    def wait_for(self, text: str, seconds: float = GUARD_S) -> None:
         """Waits until the page says this."""
         self.wait(f"return document.body.innerText.includes({json.dumps(text)})", seconds)
 
@@ -175,7 +176,7 @@ def _start_driver(folder: Path) -> tuple[subprocess.Popen[bytes], str]:
 
 
 def _until(look: Callable[[], re.Match[str] | None], log: Path) -> re.Match[str]:
-    deadline = time.monotonic() + START_SECONDS
+    deadline = time.monotonic() + GUARD_S
     while (found := look()) is None:
         assert time.monotonic() < deadline, log.read_text()
         time.sleep(0.05)

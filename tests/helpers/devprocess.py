@@ -20,6 +20,7 @@ from types import TracebackType
 
 import quorate as quorate_package
 from tests.helpers import loaded_command as loading
+from tests.helpers.waiting import GUARD_S
 
 ROOT = Path(__file__).resolve().parents[2]
 CODE = Path(quorate_package.__file__).resolve().parents[1]
@@ -110,7 +111,7 @@ class Dev:
         addresses = (f"127.0.0.1:{self.port + number}" for number in range(self.nodes))
         return f"quorate://{','.join(addresses)}"
 
-    def wait_for(self, pattern: str, seconds: float = 60.0) -> re.Match[str]:
+    def wait_for(self, pattern: str, seconds: float = GUARD_S) -> re.Match[str]:
         """Waits for the next line of standard output that begins with ``pattern``."""
         deadline = time.monotonic() + seconds
         while True:
@@ -137,7 +138,7 @@ class Dev:
         if self.process.poll() is None:
             self.process.send_signal(number)
         try:
-            code = self.process.wait(timeout=30)
+            code = self.process.wait(timeout=GUARD_S)
         except subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
@@ -171,7 +172,7 @@ def program(text: str) -> list[str]:
 
 
 def quorate(
-    *arguments: str, url: str | None = None, timeout: float = 60.0, stdin: str | None = None,
+    *arguments: str, url: str | None = None, timeout: float = GUARD_S, stdin: str | None = None,
     code: Path = CODE,
 ) -> subprocess.CompletedProcess[str]:  # fmt: skip
     """Runs the command line in its own process, with the packages in the directory ``code``."""

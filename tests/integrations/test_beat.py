@@ -21,7 +21,7 @@ from quorate.celery import Scheduler
 from quorate.ops.integrations.celery import beat
 from quorate.ops.integrations.celery.timetable import Periodic, Timetable
 from quorate.testing import Cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -320,7 +320,7 @@ app.config_from_object({{  # As in a Django project.
         try:
             wait_until(lambda: any(last.count > 1 for last in shop.timetable.last_runs().values()))
             process.terminate()
-            assert process.wait(60) == 0
+            assert process.wait(GUARD_S) == 0
         finally:
             process.kill()
     wait_until(lambda: shop.timetable.lock.holder() is None)

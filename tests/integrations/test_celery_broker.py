@@ -27,13 +27,12 @@ from quorate.ops.integrations.celery.broker.topology import matches
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.testing import Cluster
 from tests.helpers.devprocess import free_port
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
 Connect = Callable[..., Any]
 JOBS = Queue("jobs")
-PATIENCE = 60
 
 
 @pytest.fixture
@@ -42,8 +41,8 @@ def connect(quorate_url: str) -> Iterator[Connect]:
     with ExitStack() as stack:
 
         def opened(**options: Any) -> Any:
-            options = {"session_timeout": PATIENCE, "call_timeout": PATIENCE, **options}
-            connection = Connection(quorate_url, transport_options=options, connect_timeout=PATIENCE)
+            options = {"session_timeout": GUARD_S, "call_timeout": GUARD_S, **options}
+            connection = Connection(quorate_url, transport_options=options, connect_timeout=GUARD_S)
             stack.callback(connection.connection.cluster.close)
             closing.callback(connection.close)
             return connection
@@ -83,7 +82,7 @@ class Receiver:
 
     def until(self, count: int) -> list[Any]:
         while len(self.messages) < count:
-            self.connection.drain_events(timeout=PATIENCE)
+            self.connection.drain_events(timeout=GUARD_S)
         return [message.payload for message in self.messages]
 
 
@@ -177,7 +176,7 @@ def test_a_program_that_exits_without_closing_has_acknowledged(
     send(connect(), *range(3))
     program = f"""
 import kombu, quorate.celery
-queue = kombu.Queue("jobs")(kombu.Connection({quorate_url!r}, connect_timeout={PATIENCE}))
+queue = kombu.Queue("jobs")(kombu.Connection({quorate_url!r}, connect_timeout={GUARD_S}))
 for message in [queue.get() for _ in range(3)]:
     message.ack()
 """
@@ -239,9 +238,9 @@ def test_a_callback_that_raises_costs_no_other_message(connect: Connect) -> None
     seen: list[float] = []
     Consumer(connection, [JOBS], callbacks=[lambda body, _: seen.append(2 / body)], no_ack=True).consume()
     with pytest.raises(ZeroDivisionError):
-        connection.drain_events(timeout=PATIENCE)
+        connection.drain_events(timeout=GUARD_S)
     while len(seen) < 2:
-        connection.drain_events(timeout=PATIENCE)
+        connection.drain_events(timeout=GUARD_S)
     assert seen == [2, 1]
 
 
@@ -366,7 +365,7 @@ def test_a_lost_session_requeues_messages_and_tells_their_consumer(
     Receiver(connection, prefetch_count=1).until(1)
     quorate_cluster.end_session(connection.connection.cluster)
     with pytest.raises(BrokerUnavailable, match=r"unacknowledged messages \(1\) return"):
-        connection.drain_events(timeout=PATIENCE)
+        connection.drain_events(timeout=GUARD_S)
     again = Receiver(connection.ensure_connection())
     assert again.until(1) == [1]
     assert again.messages[0].delivery_info["redelivered"]
@@ -383,7 +382,7 @@ def test_a_consumer_learns_of_lost_messages_if_another_lease_is_lost_first(
         connection.drain_events(timeout=0.1)
     monkeypatch.setattr(SharedDelivery, "is_lost", True)
     with pytest.raises(BrokerUnavailable, match=r"unacknowledged messages \(1\) return"):
-        connection.drain_events(timeout=PATIENCE)
+        connection.drain_events(timeout=GUARD_S)
 
 
 def test_a_consumer_without_messages_goes_on_after_a_lost_session(
@@ -477,8 +476,8 @@ def test_a_url_for_tls_names_the_certificates(tmp_path: Path) -> None:
     )  # fmt: skip
     files = f"ca={tmp_path}/ca.crt&cert={tmp_path}/alice.crt&key={tmp_path}/alice.key"
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=PATIENCE)
-        connection = Connection(f"quorates://127.0.0.1:{port}/shop?{files}", connect_timeout=PATIENCE)
+        replica.ready(timeout=GUARD_S)
+        connection = Connection(f"quorates://127.0.0.1:{port}/shop?{files}", connect_timeout=GUARD_S)
         with connection.connection.cluster, connection:
             send(connection, "secret")
             assert rest(connection) == ["secret"]

@@ -20,18 +20,17 @@ import quorate.blocking
 import quorate.celery
 from quorate.ops.integrations.clients import shared_client
 from quorate.testing import Cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
-PATIENCE = 60
 Start = Callable[..., "subprocess.Popen[bytes]"]
 
 
-def make_app(url: str, session_timeout: float = PATIENCE) -> Any:
+def make_app(url: str, session_timeout: float = GUARD_S) -> Any:
     app = Celery("shop", broker=url, backend="rpc://", set_as_current=False, fixups=[])
-    options = {"session_timeout": session_timeout, "eta_lead": 0, "call_timeout": PATIENCE}
-    app.conf.update(broker_transport_options=options, task_acks_late=True, broker_connection_timeout=PATIENCE)
+    options = {"session_timeout": session_timeout, "eta_lead": 0, "call_timeout": GUARD_S}
+    app.conf.update(broker_transport_options=options, task_acks_late=True, broker_connection_timeout=GUARD_S)
     cluster = shared_client(url, options)
 
     @app.task(name="add", shared=False)
@@ -86,7 +85,7 @@ def start(quorate_url: str, tmp_path: Path) -> Iterator[Start]:
 
     with ExitStack() as stack:
 
-        def started(name: str, *options: str, session_timeout: float = PATIENCE) -> subprocess.Popen[bytes]:
+        def started(name: str, *options: str, session_timeout: float = GUARD_S) -> subprocess.Popen[bytes]:
             command = [sys.executable, "-m", "tests.integrations.test_celery_broker_workers", quorate_url]
             command += [str(session_timeout), f"--hostname={name}@test", "--loglevel=info", *options]
             worker = subprocess.Popen(command, cwd=Path(__file__).parents[2], process_group=0)
@@ -97,7 +96,7 @@ def start(quorate_url: str, tmp_path: Path) -> Iterator[Start]:
 
 
 def results(sent: list[Any]) -> list[Any]:
-    return [result.get(timeout=PATIENCE) for result in sent]
+    return [result.get(timeout=GUARD_S) for result in sent]
 
 
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
@@ -111,15 +110,15 @@ def test_each_pool_runs_tasks_obeys_commands_and_ends_with_all_acknowledged(
     chain = tasks["add"].s(1, 2) | tasks["add"].s(3)
     assert results([chain.delay(), tasks["again"].delay()]) == [6, "third time"]
     due = time.time() + 0.3
-    assert tasks["now"].apply_async(countdown=0.3).get(timeout=PATIENCE) >= due
+    assert tasks["now"].apply_async(countdown=0.3).get(timeout=GUARD_S) >= due
     with pytest.raises(TaskRevokedError):
-        tasks["now"].apply_async(expires=0.000_001).get(timeout=PATIENCE)
-    assert app.control.ping(["w@test"], timeout=PATIENCE) == [{"w@test": {"ok": "pong"}}]
-    inspect = app.control.inspect(["w@test"], timeout=PATIENCE)
+        tasks["now"].apply_async(expires=0.000_001).get(timeout=GUARD_S)
+    assert app.control.ping(["w@test"], timeout=GUARD_S) == [{"w@test": {"ok": "pong"}}]
+    inspect = app.control.inspect(["w@test"], timeout=GUARD_S)
     assert inspect.stats()["w@test"]["broker"]["hostname"] == quorate_url
     assert "ok" in inspect.report()["w@test"]
     app.control.shutdown()
-    assert worker.wait(PATIENCE) == 0
+    assert worker.wait(GUARD_S) == 0
     assert quorate_client.work_queue("celery/queue/celery").size() == 0
     assert f"transport:   {quorate_url}" in capfd.readouterr().out
 
@@ -140,7 +139,7 @@ def test_a_worker_looks_for_its_neighbors_and_a_monitor_gets_its_events(
     with app.connection() as connection:
         receiver = app.events.Receiver(connection, handlers={"*": note}, routing_key="task.#")
         receiver.on_consume_ready = begin
-        receiver.capture(timeout=PATIENCE)
+        receiver.capture(timeout=GUARD_S)
     assert seen == ["task-received", "task-started", "task-succeeded"]
     assert "mingle: all alone" in capfd.readouterr().err
 
@@ -169,7 +168,7 @@ def test_a_worker_that_loses_its_session_gets_its_tasks_again(
     start("w", "--pool=solo", "--without-mingle")
     assert results(sent) == list(range(6))
     wait_until(lambda: quorate_client.counter("started").get() == 2)
-    assert app.control.ping(["w@test"], timeout=PATIENCE) == [{"w@test": {"ok": "pong"}}]
+    assert app.control.ping(["w@test"], timeout=GUARD_S) == [{"w@test": {"ok": "pong"}}]
 
 
 if __name__ == "__main__":

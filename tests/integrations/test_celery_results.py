@@ -25,11 +25,10 @@ from quorate.ops.integrations.clients import shared_client
 from quorate.ops.nodes import issuing
 from quorate.testing import Cluster
 from tests.helpers.devprocess import free_port
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
-LONG = 60
 MakeApp = Callable[..., Celery]
 
 
@@ -100,7 +99,7 @@ def test_each_state_of_a_task_costs_one_call(app: Celery, calls: list[tuple[str,
     app.backend.store_result("tracked", {"done": 50}, "PROGRESS")
     app.backend.mark_as_done("tracked", 2)
     assert len(calls) == 4
-    assert [app.AsyncResult(name).get(LONG) for name in ("plain", "tracked")] == [1, 2]
+    assert [app.AsyncResult(name).get(GUARD_S) for name in ("plain", "tracked")] == [1, 2]
 
 
 def test_sending_tasks_costs_the_backend_nothing(app: Celery, calls: list[tuple[str, Any]]) -> None:
@@ -135,7 +134,7 @@ def test_forgetting_leaves_nothing(app: Celery, entries: Map) -> None:
     app.backend.mark_as_done("task", 1)
     app.GroupResult("group", [app.AsyncResult("task")]).save()
     restored = app.GroupResult.restore("group", app=app)
-    assert restored.get(LONG) == [1]
+    assert restored.get(GUARD_S) == [1]
     restored.forget()
     restored.delete()
     assert entries.size() == 0
@@ -144,13 +143,13 @@ def test_forgetting_leaves_nothing(app: Celery, entries: Map) -> None:
 def test_binary_results_and_pickled_result_objects_come_back(make_app: MakeApp) -> None:
     app = make_app(result_serializer="pickle", result_accept_content=["pickle"], result_compression="gzip")
     app.backend.mark_as_done("task", bytes(2 << 20))
-    assert pickle.loads(pickle.dumps(app.AsyncResult("task"))).get(LONG) == bytes(2 << 20)
+    assert pickle.loads(pickle.dumps(app.AsyncResult("task"))).get(GUARD_S) == bytes(2 << 20)
 
 
 def test_a_failure_that_is_too_large_is_stored_as_one_that_names_the_remedy(app: Celery) -> None:
     app.backend.mark_as_failure("task", ValueError("x" * (1 << 20)))
     with pytest.raises(EncodeError, match=r"FAILURE of task task is too large.*object store"):
-        app.AsyncResult("task").get(LONG)
+        app.AsyncResult("task").get(GUARD_S)
 
 
 @pytest.mark.parametrize(
@@ -186,9 +185,9 @@ def test_a_url_may_name_certificates(tmp_path: Path) -> None:
         groups=1, tls=Tls(ca, tmp_path / "node.crt", tmp_path / "node.key"),
     )  # fmt: skip
     with Replica(config) as replica, shared_client(url, {}), Celery(broker="memory://", backend=url) as app:
-        replica.ready(timeout=LONG)
+        replica.ready(timeout=GUARD_S)
         app.backend.mark_as_done("task", "private")
-        assert app.AsyncResult("task").get(LONG) == "private"
+        assert app.AsyncResult("task").get(GUARD_S) == "private"
         assert app.backend.as_uri() == url
 
 
@@ -211,7 +210,7 @@ def test_a_wait_sees_each_state_without_polling(app: Celery, calls: list[tuple[s
             app.backend.mark_as_done("task", 7)
 
     app.backend.mark_as_started("task")
-    app.backend.wait_for("task", LONG, interval=0.01, on_interval=on_interval, on_message=on_message)
+    app.backend.wait_for("task", GUARD_S, interval=0.01, on_interval=on_interval, on_message=on_message)
     assert seen == ["STARTED", "HALF", "MOST", "SUCCESS"]
     key = "celery-task-meta-task"
     assert [call for call in calls if call[0] in ("get", "get_many", "watch")] == [
@@ -235,7 +234,9 @@ def test_a_large_group_is_joined_by_few_watches(make_app: MakeApp, entries: Map)
     payloads = [(app.backend.get_key_for_task(one["task_id"]), app.backend.encode(one)) for one in metas]
     batches = [dict(payloads[start : start + 1000]) for start in range(0, len(ids), 1000)]
     result = app.GroupResult("group", [app.AsyncResult(one) for one in ids])
-    values = result.get(LONG, interval=0.05, on_interval=lambda: batches and entries.put_many(batches.pop(0)))
+    values = result.get(
+        GUARD_S, interval=0.05, on_interval=lambda: batches and entries.put_many(batches.pop(0))
+    )
     assert values == ids
     assert result.on_ready.ready
 
@@ -243,13 +244,13 @@ def test_a_large_group_is_joined_by_few_watches(make_app: MakeApp, entries: Map)
 def test_a_failure_ends_a_join_before_the_other_tasks_do(app: Celery) -> None:
     result = app.GroupResult("group", [app.AsyncResult("slow"), app.AsyncResult("bad")])
     with pytest.raises(KeyError):
-        result.get(LONG, interval=0.05, on_interval=lambda: app.backend.mark_as_failure("bad", KeyError()))
+        result.get(GUARD_S, interval=0.05, on_interval=lambda: app.backend.mark_as_failure("bad", KeyError()))
 
 
 def test_threads_that_share_a_backend_each_get_their_result(make_app: MakeApp) -> None:
     app = make_app(result_backend_thread_safe=True)
     with ThreadPoolExecutor(16) as threads:
-        waits = [threads.submit(app.AsyncResult(f"task {number % 8}").get, LONG) for number in range(16)]
+        waits = [threads.submit(app.AsyncResult(f"task {number % 8}").get, GUARD_S) for number in range(16)]
         for number in range(8):
             app.backend.mark_as_done(f"task {number}", number)
         assert [wait.result() for wait in waits] == [*range(8), *range(8)]
@@ -260,11 +261,11 @@ def test_a_forked_process_waits_and_stores(app: Celery) -> None:
     app.backend.mark_as_started("question")
     question = app.AsyncResult("question")
     child = multiprocessing.get_context("fork").Process(
-        target=lambda: app.backend.mark_as_done("answer", 2 * question.get(LONG))
+        target=lambda: app.backend.mark_as_done("answer", 2 * question.get(GUARD_S))
     )
     child.start()
     app.backend.mark_as_done("question", 21)
-    assert app.AsyncResult("answer").get(LONG) == 42
+    assert app.AsyncResult("answer").get(GUARD_S) == 42
     child.join()
 
 
@@ -286,7 +287,7 @@ def test_a_wait_outlasts_a_lost_session_a_deleted_map_and_the_loss_of_each_node(
             app.backend.store_result("task", len(faults), "PROGRESS" if faults else states.SUCCESS)
 
     app.backend.mark_as_started("task")
-    assert app.AsyncResult("task").get(5 * LONG, on_message=on_message) == 0
+    assert app.AsyncResult("task").get(5 * GUARD_S, on_message=on_message) == 0
 
 
 def test_calls_of_a_program_end_when_the_cluster_is_down(make_app: MakeApp, quorate_cluster: Cluster) -> None:
@@ -370,7 +371,7 @@ def test_a_chord_that_cannot_end_fails_its_body(app: Celery, entries: Map, fault
         entries.clear()
     finish(app, second, 2)
     with pytest.raises(ChordError, match=message):
-        app.AsyncResult(result.id).get(LONG)
+        app.AsyncResult(result.id).get(GUARD_S)
     assert not sent(app)
 
 
@@ -383,4 +384,4 @@ def test_a_wait_for_a_body_raises_the_error_of_the_header(app: Celery) -> None:
 
     app.backend.mark_as_started(result.id)
     with pytest.raises(KeyError):
-        result.get(LONG, interval=LONG, on_message=on_message)
+        result.get(GUARD_S, interval=GUARD_S, on_message=on_message)

@@ -18,10 +18,11 @@ from kombu.exceptions import EncodeError
 
 import quorate.celery  # noqa: F401
 from quorate.ops.integrations.clients import shared_client
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
-LONG = 120
+LONG = 2 * GUARD_S
 BRIEF = {"session_timeout": 2}
 """The lock of a dead process is soon free. A live one that loses its session only runs a task again."""
 

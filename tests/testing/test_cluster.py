@@ -17,6 +17,7 @@ import trio
 import quorate
 from quorate.testing import Cluster, Node, cluster
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
@@ -50,7 +51,7 @@ async def test_a_program_goes_on_without_one_node_and_with_it_again(
     async with healthy.client(namespace=fault.__name__) as client:
         counter = client.counter("calls")
         for number, node in enumerate(healthy.nodes):  # One of them leads the counter's group.
-            with trio.fail_after(60):
+            with trio.fail_after(GUARD_S):
                 fault(node)
                 assert await counter.increment() == 2 * number + 1
                 await healthy.heal()
@@ -70,9 +71,9 @@ async def test_a_node_that_is_cut_off_runs_on_and_answers_nobody_until_it_is_con
         assert waited.cancelled_caught
         assert not await answers(node, 0.3)
         node.reconnect()
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             await client.status()
-            assert await answers(node, 30)
+            assert await answers(node, GUARD_S)
     assert node.pid == pid
 
 
@@ -81,7 +82,7 @@ async def test_a_session_that_is_ended_loses_its_locks_at_once(healthy: Cluster)
         healthy.client(namespace="ended", session_timeout=3600) as holder,
         healthy.client(namespace="ended") as other,
     ):
-        with trio.fail_after(60):
+        with trio.fail_after(GUARD_S):
             with pytest.raises(quorate.SessionLost):
                 async with holder.lock("guard"):
                     healthy.end_session(holder)
@@ -92,9 +93,9 @@ async def test_a_session_that_is_ended_loses_its_locks_at_once(healthy: Cluster)
 
 def test_a_thread_whose_session_is_ended_loses_its_locks_too(healthy: Cluster) -> None:
     with healthy.blocking_client(session_timeout=3600) as holder, healthy.blocking_client() as other:
-        grant = holder.lock("thread").acquire(timeout=60)
+        grant = holder.lock("thread").acquire(timeout=GUARD_S)
         healthy.end_session(holder)
-        other.lock("thread").acquire(timeout=60)
+        other.lock("thread").acquire(timeout=GUARD_S)
         assert grant.state == "lost"
 
 
@@ -152,11 +153,11 @@ PROGRAM = """
         with running.blocking_client() as client:
             client.counter("calls").increment(timeout=60)
         if not os.fork():
-            time.sleep(60)  # Outlives its parent.
+            time.sleep(600)  # Outlives its parent.
             os._exit(0)
         running.nodes[0].freeze()
         print(running.nodes[0].log.parent, *(node.pid for node in running.nodes), flush=True)
-        time.sleep(60)
+        time.sleep(600)
 """
 
 
@@ -171,7 +172,7 @@ def test_nothing_is_left_of_a_program_that_is_ended(number: signal.Signals) -> N
         assert Path(directory).exists()
         try:
             program.send_signal(number)
-            deadline = time.monotonic() + 30
+            deadline = time.monotonic() + GUARD_S
             while Path(directory).exists() or any(Path(f"/proc/{pid}").exists() for pid in pids):
                 assert time.monotonic() < deadline
                 time.sleep(0.01)

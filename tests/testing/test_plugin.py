@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 OPTIONS = ["-W", "error", "-p", "no:cacheprovider", "-o", "asyncio_default_fixture_loop_scope=function"]
@@ -60,7 +61,7 @@ def run(directory: Path, *options: str) -> str:
     """Runs pytest in a directory, with warnings as errors. Returns what it prints."""
     done = subprocess.run(
         [sys.executable, "-P", "-m", "pytest", *OPTIONS, *options], cwd=directory, env=environment(),
-        capture_output=True, text=True, timeout=120, check=False,
+        capture_output=True, text=True, timeout=2 * GUARD_S, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
