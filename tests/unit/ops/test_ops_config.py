@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,8 +13,10 @@ from quorate.ops.exits import FAILED, Failure
 from quorate.ops.nodes import config as node_config
 from quorate.ops.nodes.config import Address, Options, merge, parse_address, settings
 from quorate.ops.nodes.config_file import read_file
-from quorate.ops.nodes.own_address import own_address
 from quorate.shards.store.directory import StoreDirectory
+from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
+from tests.unit.router.test_router_network import ISOLATED
 
 BASE = Options(name="n1", data="d", listen="127.0.0.1:7400", peer="127.0.0.1:7500")
 THREE = "n1=127.0.0.1:7500,n2=127.0.0.1:7501,n3=127.0.0.1:7502"
@@ -220,12 +223,32 @@ def test_a_node_that_cannot_tell_its_address_asks_for_it(monkeypatch: pytest.Mon
         settings(with_(listen="0.0.0.0:7400", allow_plaintext=True))
 
 
-def test_the_machines_own_address_is_one_that_it_can_listen_at() -> None:
+LISTENS_AT_ITS_OWN = """
+import socket, subprocess
+from quorate.ops.nodes.own_address import own_address
+
+def listen():
     for ipv6 in (False, True):
         address = own_address(ipv6=ipv6)
-        if address is not None:
-            with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as listener:
-                listener.bind((address, 0))
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as listener:
+            listener.bind((address, 0))
+        print(address)
+
+listen()
+subprocess.run(["ip", "address", "add", "fd00::7/128", "dev", "lo", "nodad"], check=True)
+listen()
+"""
+
+
+def test_the_machines_own_address_is_one_that_it_can_listen_at() -> None:
+    """In a network namespace that has only loopback, first without and then with a global IPv6 address."""
+    if subprocess.run([*ISOLATED, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("needs the right to make a network namespace")
+    done = subprocess.run(
+        [*ISOLATED, sys.executable, "-P", "-c", LISTENS_AT_ITS_OWN],
+        env=environment(), stdout=subprocess.PIPE, text=True, timeout=GUARD_S, check=True,
+    )  # fmt: skip
+    assert done.stdout.split() == ["127.0.0.1", "127.0.0.1", "127.0.0.1", "fd00::7"]
 
 
 def test_an_ipv6_address_stands_in_brackets() -> None:

@@ -57,15 +57,28 @@ def test_a_plain_range_is_the_same(request: dict[str, Any]) -> None:
         assert found == (asked, request.get("serializable", False))
 
 
+def general_put(data: bytes) -> bytes:
+    return encode_transaction(EtcdTransaction(then=(put_of(decode(SCHEMAS["PutRequest"], data)),)))
+
+
+def general_range(data: bytes) -> tuple[bytes, bool]:
+    request = decode(SCHEMAS["RangeRequest"], data)
+    return encode_range(range_of(request)), request["serializable"]
+
+
 @given(some.binary(max_size=50))
 def test_whatever_else_comes_is_left_to_the_general_way(data: bytes) -> None:
-    for schema, read in (("PutRequest", read_put), ("RangeRequest", read_range)):
-        try:
-            found = read(data)
-        except Malformed:
-            continue
-        if found is not None:
-            decode(SCHEMAS[schema], data)
+    """A plain request is read directly. Any bytes are either left, or read as the general way reads them."""
+    plain, unknown_field = b"\x0a\x01k", b"\x7a" + bytes([len(data)]) + data
+    for read, general in ((read_put, general_put), (read_range, general_range)):
+        assert read(plain) == general(plain)
+        assert read(plain + unknown_field) is None
+        for message in (data, plain + data):
+            try:
+                found = read(message)
+            except Malformed:
+                continue
+            assert found is None or found == general(message)
 
 
 @given(some.lists(some.tuples(KEYS, VALUES, some.integers(1, 1 << 62), NUMBERS), max_size=4))
