@@ -14,6 +14,7 @@ from quorate.bench.peers.serving import Servers
 from quorate.bench.runs import loops
 from quorate.bench.runs.recording import BEGUN, LoaderArguments, LoadFailed, conclude, print_begun
 from quorate.bench.runs.results import Load, Shape
+from tests.helpers.waiting import GUARD_S
 
 
 class Refused(Exception):
@@ -27,13 +28,53 @@ def asked(
     return LoaderArguments(target="", shape=shape, seconds=seconds, warm_up=warm_up)
 
 
+class Clock:
+    """A clock that only calls and sleeps advance, so that a load cannot end before its first call."""
+
+    process_time = staticmethod(time.process_time)
+
+    def __init__(self) -> None:
+        self._steps: list[float] = []
+
+    def perf_counter(self) -> float:
+        return sum(self._steps)
+
+    def sleep(self, seconds: float) -> None:
+        self._steps.append(seconds)
+
+
+@pytest.fixture
+def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
+    """For loads in a closed loop, and for one thread at a rate."""
+    made = Clock()
+    monkeypatch.setattr(loops, "time", made)
+    monkeypatch.setattr("quorate.bench.peers.loading.time", made)
+    monkeypatch.setattr("quorate.bench.peers.loading.perf_counter", made.perf_counter)
+    return made
+
+
+@pytest.fixture(autouse=True)
+def _no_call_is_too_late(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("quorate.bench.runs.recording.LATE_SECONDS", GUARD_S)
+
+
 class Caller:
     """Answers after a while; every other call fails if that is asked for."""
 
-    def __init__(self, seconds: float, fails: bool = False) -> None:
+    def __init__(self, seconds: float, fails: bool = False, clock: Clock | None = None) -> None:
+        self.clock = clock
+        self.begun: list[float] = []
         self.seconds = seconds
         self.fails = fails
         self.calls = 0
+
+    def _begin(self) -> float:
+        """Notes a call. Returns how long it takes on the real clock."""
+        self.begun.append(time.perf_counter())
+        if self.clock is None:
+            return self.seconds
+        self.clock.sleep(self.seconds)
+        return 0.001  # The other callers get a turn.
 
     def _called(self) -> None:
         self.calls += 1
@@ -41,11 +82,11 @@ class Caller:
             raise Refused(f"call {self.calls}")
 
     async def on_asyncio(self) -> None:
-        await asyncio.sleep(self.seconds)
+        await asyncio.sleep(self._begin())
         self._called()
 
     def on_a_thread(self) -> None:
-        time.sleep(self.seconds)
+        time.sleep(self._begin())
         self._called()
 
 
@@ -60,18 +101,20 @@ KINDS = pytest.mark.parametrize("kind", ["asyncio", "threads"])
 
 
 @KINDS
-def test_only_answered_calls_are_operations(kind: str, capsys: pytest.CaptureFixture[str]) -> None:
-    callers = [Caller(0.01, fails=True) for _ in range(3)]
+def test_only_answered_calls_are_operations(
+    kind: str, capsys: pytest.CaptureFixture[str], clock: Clock
+) -> None:
+    callers = [Caller(1 / 64, fails=True, clock=clock) for _ in range(3)]
     load = measured(kind, asked(callers=3), callers)
     assert load.operations == sum((one.calls + 1) // 2 for one in callers)
     assert load.errors == sum(one.calls // 2 for one in callers)
-    assert load.p50_ms >= 10
+    assert load.p50_ms >= 15
     assert capsys.readouterr().out == f"{BEGUN}\n"
 
 
 @KINDS
-def test_the_warm_up_is_not_measured(kind: str) -> None:
-    caller = Caller(0.01)
+def test_the_warm_up_is_not_measured(kind: str, clock: Clock) -> None:
+    caller = Caller(0.01, clock=clock)
     load = measured(kind, asked(warm_up=0.3), [caller])
     assert load.operations < caller.calls
 
@@ -86,31 +129,39 @@ def test_at_a_rate_calls_that_wait_for_a_caller_count_from_when_they_were_due(ki
 @KINDS
 def test_at_a_rate_calls_are_not_begun_before_they_are_due(kind: str) -> None:
     callers = [Caller(0.0) for _ in range(4)]
+    before = time.perf_counter()
     load = measured(kind, asked(callers=4, rate=40, seconds=0.5), callers)
     assert load.operations == 20
     assert load.seconds > 0.47
-    assert load.p50_ms < 100
+    moments = sorted(moment for one in callers for moment in one.begun)
+    assert all(moment >= before + number / 40 for number, moment in enumerate(moments))
+
+
+def test_the_time_until_a_threads_call_is_due_is_not_latency(clock: Clock) -> None:
+    load = measured("threads", asked(rate=40, seconds=0.5), [Caller(0.01, clock=clock)])
+    assert load.operations == 20
+    assert load.longest_ms == pytest.approx(10, abs=0.1)
 
 
 @KINDS
-def test_without_any_answer_the_load_fails(kind: str) -> None:
+def test_without_any_answer_the_load_fails(kind: str, clock: Clock) -> None:
     class Never(Caller):
         def _called(self) -> None:
             raise Refused("go away")
 
     reason = r"no call was answered, and \d+ failed; the last error: Refused.'go away'."
     with pytest.raises(LoadFailed, match=reason):
-        measured(kind, asked(), [Never(0.01)])
+        measured(kind, asked(), [Never(0.01, clock=clock)])
 
 
 @KINDS
-def test_unexpected_errors_end_the_load(kind: str) -> None:
+def test_unexpected_errors_end_the_load(kind: str, clock: Clock) -> None:
     class Broken(Caller):
         def _called(self) -> None:
             raise KeyError("no such workload")
 
     with pytest.raises((KeyError, ExceptionGroup)):
-        measured(kind, asked(), [Broken(0.0)])
+        measured(kind, asked(), [Broken(0.01, clock=clock)])
 
 
 def test_expected_errors_are_printed_in_one_line() -> None:
@@ -158,7 +209,8 @@ class ServersThatSleep:
         return self.unserved < 0
 
     async def put(self, number: int) -> None:
-        if self.servers.pids[1] != self.killed and self.unserved >= 0:
+        is_replaced = self.servers.pids[1] != self.killed or self.unserved < 3
+        if is_replaced and self.unserved >= 0:
             raise Refused
         await asyncio.sleep(0.001)
 

@@ -6,7 +6,6 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -19,6 +18,7 @@ from quorate.bench.peers.pysyncobj_server import Periods
 from quorate.bench.peers.pysyncobj_server import command as pysyncobj_command
 from quorate.bench.peers.serving import Servers, make_directory
 from quorate.bench.peers.zookeeper_server import configuration as zookeeper_configuration
+from tests.helpers.waiting import wait_until
 
 SLEEPER = [sys.executable, "-c", "import time; time.sleep(60)"]
 DEAF = [sys.executable, "-c", (
@@ -110,13 +110,6 @@ def test_the_wait_goes_on_while_a_server_refuses_connections(tmp_path: Path) -> 
         os.kill(servers.pids[0], 0)
 
 
-def until(holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 20
-    while not holds():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
 def test_only_killed_servers_are_restarted(tmp_path: Path) -> None:
     servers = Servers(tmp_path)
     servers.start("n1", SLEEPER)
@@ -125,13 +118,13 @@ def test_only_killed_servers_are_restarted(tmp_path: Path) -> None:
     killed, ended = servers.pids
     os.kill(killed, signal.SIGKILL)
     os.kill(ended, signal.SIGTERM)
-    until(lambda: servers.pids[0] != killed)
-    until(lambda: not Path(f"/proc/{ended}").exists())
+    wait_until(lambda: servers.pids[0] != killed)
+    wait_until(lambda: not Path(f"/proc/{ended}").exists())
     again = servers.pids[0]
     assert Path(f"/proc/{again}").exists()
     assert servers.pids[1] == ended
     servers.stop()
-    until(lambda: not Path(f"/proc/{again}").exists())
+    wait_until(lambda: not Path(f"/proc/{again}").exists())
     assert servers.pids[0] == again
 
 

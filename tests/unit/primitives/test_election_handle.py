@@ -6,7 +6,7 @@ from contextlib import suppress
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.election import Deposed, Election, Term
 from quorate.primitives.errors import SessionLost, TooLarge, Unavailable
@@ -196,7 +196,9 @@ async def test_resigning_by_the_handle_ends_whatever_is_held_through_it(pair: Pa
 
 
 @pytest.mark.parametrize("arrived", [True, False])
-async def test_a_cancelled_campaign_leaves_nothing(pair: Pair, arrived: bool) -> None:
+async def test_a_cancelled_campaign_leaves_nothing(
+    pair: Pair, arrived: bool, autojump_clock: MockClock
+) -> None:
     pair.near.delivers = False
     pair.near.sends = arrived
     for leads in (False, True):

@@ -28,6 +28,7 @@ from quorate.primitives.watch import Event
 from quorate.primitives.watching import Watch
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture
@@ -41,7 +42,7 @@ def etcd(port: LocalPort) -> Etcd:
 
 
 async def taken(events: Watch, count: int) -> list[Event]:
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         return [await anext(events) for _ in range(count)]
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import SessionLost, TooLarge
 from quorate.primitives.group import Group, Member, Membership, MembershipEnded, Reply
@@ -97,7 +97,9 @@ async def test_messages_reach_one_any_and_all_members_and_return_their_replies(p
         nursery.cancel_scope.cancel()
 
 
-async def test_a_cancelled_receive_leaves_the_message_to_the_next(pair: Pair) -> None:
+async def test_a_cancelled_receive_leaves_the_message_to_the_next(
+    pair: Pair, autojump_clock: MockClock
+) -> None:
     membership = await pair.group.join("a")
     pair.near.delivers = False
     async with trio.open_nursery() as nursery:
@@ -111,7 +113,7 @@ async def test_a_cancelled_receive_leaves_the_message_to_the_next(pair: Pair) ->
         assert not await membership.acknowledge(message)
 
 
-async def test_a_cancelled_send_is_not_delivered(pair: Pair) -> None:
+async def test_a_cancelled_send_is_not_delivered(pair: Pair, autojump_clock: MockClock) -> None:
     membership = await pair.group.join("a")
     with trio.move_on_after(0.01):
         await pair.other.send("a", "x")

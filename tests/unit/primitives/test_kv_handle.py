@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from quorate.primitives.errors import BadPosition, CommandRefused, Compacted, SessionLost, TooLarge
 from quorate.primitives.kv import Check, Get, KeyRange, Kv, KvLease, Put
@@ -15,6 +16,7 @@ from quorate.primitives.pages import decode_page
 from quorate.primitives.watching import Watch
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture
@@ -202,7 +204,7 @@ async def test_reads_pass_thousands_of_removed_entries_in_parts(kv: Kv, port: Lo
 
 
 async def take(events: Watch, count: int) -> list[tuple[str, Any, Any]]:
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         return [(event.kind, event.key, event.value) for event in [await anext(events) for _ in range(count)]]
 
 
@@ -328,7 +330,7 @@ async def test_a_lease_with_a_time_to_live_ends_after_its_last_renewal(kv: Kv, p
     assert lease.lost
 
 
-async def test_a_cancelled_grant_leaves_no_lease(kv: Kv, port: LocalPort) -> None:
+async def test_a_cancelled_grant_leaves_no_lease(kv: Kv, port: LocalPort, autojump_clock: MockClock) -> None:
     await kv.put("a", 1)
     port.delivers = False
     with trio.move_on_after(0.01) as scope:

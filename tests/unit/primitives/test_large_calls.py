@@ -40,4 +40,8 @@ async def seconds(count: int) -> float:
 
 
 async def test_the_time_for_an_element_does_not_grow_with_their_number() -> None:
-    assert await seconds(250_000) < 2.5 * await seconds(25_000)
+    """Other processes can add to the CPU time of one attempt. Quadratic work shows in all of them."""
+    ratios: list[float] = []
+    while not ratios or ratios[-1] >= 2.5:
+        assert len(ratios) < 5, ratios
+        ratios.append(await seconds(250_000) / await seconds(25_000))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives import gate
 from quorate.primitives.barrier import Barrier, BrokenBarrier, Round
@@ -19,6 +19,7 @@ from quorate.primitives.line import SLICE_WAITERS
 from quorate.primitives.records import U64
 from tests.helpers.local_group import Group, OnePrimitive, Session
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 MANY = 2 * SLICE_WAITERS + 7
 
@@ -104,7 +105,7 @@ def test_malformed_commands_and_too_many_waiters_are_refused(monkeypatch: pytest
     assert barrier.holdings() == 0
 
 
-async def test_a_latchs_handle_waits_and_keeps_its_first_count(pair: Pair) -> None:
+async def test_a_latchs_handle_waits_and_keeps_its_first_count(pair: Pair, autojump_clock: MockClock) -> None:
     latch, other = Latch(pair.near, "", "l", count=2), Latch(pair.far, "", "l")
     assert await latch.count() == 2
     assert not await latch.exists(), "asking creates nothing"
@@ -234,7 +235,7 @@ def test_parties_that_go_before_a_round_begins_are_not_counted() -> None:
     assert one.codes(enters) == {Code.OK}
 
 
-async def test_a_broken_barrier_raises_until_it_is_reset(pair: Pair) -> None:
+async def test_a_broken_barrier_raises_until_it_is_reset(pair: Pair, autojump_clock: MockClock) -> None:
     barrier, other = pair.barriers(2)
     assert await barrier.parties() is None
     async with trio.open_nursery() as nursery:
@@ -253,7 +254,7 @@ async def test_a_broken_barrier_raises_until_it_is_reset(pair: Pair) -> None:
     assert await other.waiting() == 0
 
 
-async def test_rounds_begin_and_end_together(pair: Pair) -> None:
+async def test_rounds_begin_and_end_together(pair: Pair, autojump_clock: MockClock) -> None:
     steps: list[str] = []
 
     async def work(barrier: Barrier, seconds: float) -> None:
@@ -310,7 +311,7 @@ async def test_leaving_a_round_counts_though_it_was_cancelled_before_it_was_sent
         await wait_all_tasks_blocked()
         pair.near.open()
     assert scope.cancelled_caught
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         await rounds[0].leave()
 
 

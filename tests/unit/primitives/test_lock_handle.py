@@ -14,6 +14,7 @@ from quorate.primitives.lock import Grant, Lock
 from quorate.primitives.map import Map
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 
 class Pair:
@@ -91,7 +92,7 @@ async def test_blocks_exclude_each_other_even_with_one_handle(pair: Pair) -> Non
                 await trio.lowlevel.checkpoint()
                 inside -= 1
 
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         async with trio.open_nursery() as nursery:
             for lock in (pair.lock, pair.lock, pair.other, Lock(pair.near, "", "l")):
                 nursery.start_soon(work, lock)

@@ -12,6 +12,7 @@ from quorate.primitives.errors import SessionLost
 from quorate.primitives.lock import Lock, Locks
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 
 class Pair:
@@ -66,7 +67,7 @@ async def test_callers_that_name_locks_in_any_order_never_wait_in_a_circle(pair:
                 await trio.lowlevel.checkpoint()
                 inside -= 1
 
-    with trio.fail_after(20):
+    with trio.fail_after(GUARD_S):
         async with trio.open_nursery() as nursery:
             for names in permutations("abc"):
                 for port in (pair.near, pair.far):

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.election import Election
 from quorate.primitives.entries import SLICE_BOUND
@@ -21,6 +21,7 @@ from quorate.primitives.queue import Queue
 from quorate.primitives.watch import EventKind
 from tests.helpers.local_group import Group, OnePrimitive, Session
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 
 class Pair:
@@ -191,7 +192,7 @@ async def test_an_entry_disappears_with_the_client_that_put_it(pair: Pair) -> No
     assert (entry.value, entry.session, entry.expires) == ("10.0.0.1", pair.near.session.number, None)
     async with pair.other.watch("address") as events:
         pair.near.lose()
-        with trio.fail_after(1):
+        with trio.fail_after(GUARD_S):
             event = await events.__anext__()
         assert (event.kind, event.key) == ("expired", "address")
     assert await pair.other.get("address") is None
@@ -238,7 +239,7 @@ async def test_a_block_holds_a_keys_lock_alone_and_leaves_it_free(pair: Pair) ->
     assert rows == [], "a lock that nobody holds has no rows"
 
 
-async def test_waiters_of_a_key_are_served_in_order(pair: Pair) -> None:
+async def test_waiters_of_a_key_are_served_in_order(pair: Pair, autojump_clock: MockClock) -> None:
     order: list[int] = []
 
     async def wait(number: int) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from quorate.primitives.errors import BadPosition, Deleted
 from quorate.primitives.limits import PAGE_ROWS_MAX
@@ -16,6 +17,7 @@ from quorate.primitives.watch import Event
 from quorate.primitives.watching import Watch
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture
@@ -29,7 +31,7 @@ def m(request: pytest.FixtureRequest, port: LocalPort) -> Map:
 
 
 async def received(events: Watch, count: int) -> list[Event]:
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         return [await events.__anext__() for _ in range(count)]
 
 
@@ -63,7 +65,7 @@ async def test_the_entry_of_a_key_of_any_length_is_listed(m: Map, size: int) -> 
         assert brief(await received(events, 1)) == [("listed", key, 1, None)]
 
 
-async def test_changes_arrive_in_order_with_their_revisions(m: Map) -> None:
+async def test_changes_arrive_in_order_with_their_revisions(m: Map, autojump_clock: MockClock) -> None:
     await m.put("before", 0)
     async with m.watch() as events:
         revisions = [await m.put("k", {"a": 1}), await m.put("k", None)]
@@ -90,7 +92,7 @@ async def test_replaced_values_are_included_on_request(m: Map, port: LocalPort) 
         ]  # fmt: skip
 
 
-async def test_filters_choose_keys_of_their_type(m: Map) -> None:
+async def test_filters_choose_keys_of_their_type(m: Map, autojump_clock: MockClock) -> None:
     await m.put("a", 0)
     async with m.watch("a1") as one, m.watch(prefix="a") as some, m.watch(prefix=b"a") as other:
         for key in ("a", "a1", b"a1", "b", 1):
@@ -104,7 +106,9 @@ async def test_filters_choose_keys_of_their_type(m: Map) -> None:
         m.watch("a", prefix="b")
 
 
-async def test_a_watch_continues_from_a_position_without_gap_or_repetition(m: Map) -> None:
+async def test_a_watch_continues_from_a_position_without_gap_or_repetition(
+    m: Map, autojump_clock: MockClock
+) -> None:
     await m.put("x", 0)
     start = await m.position()
     await m.put_many({f"k{n:02}": n for n in range(40)})
@@ -133,7 +137,7 @@ async def test_the_position_of_a_quiet_watch_moves_on(m: Map, port: LocalPort) -
         assert not first.covers(events.position)
 
 
-async def test_a_watch_waits_for_a_map_to_be_created(m: Map) -> None:
+async def test_a_watch_waits_for_a_map_to_be_created(m: Map, autojump_clock: MockClock) -> None:
     async with m.watch() as events, m.watch(initial=True) as listed:
         await nothing(events)
         assert events.position is None
@@ -161,7 +165,7 @@ async def test_a_watch_reports_the_end_of_the_listing_though_the_map_does_not_ex
         assert brief(await received(events, 1)) == [("put", "a", 1, None)]
 
 
-async def test_existing_entries_are_listed_first(m: Map) -> None:
+async def test_existing_entries_are_listed_first(m: Map, autojump_clock: MockClock) -> None:
     for key in ("a", "ab", "b"):
         await m.put(key, key)
     revision = await m.put("c", "c")

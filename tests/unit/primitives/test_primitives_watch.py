@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.election import Election, Leadership
 from quorate.primitives.list import List
@@ -17,6 +17,7 @@ from quorate.primitives.value import Value
 from quorate.primitives.watching import Watch
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture
@@ -25,7 +26,7 @@ def port() -> LocalPort:
 
 
 async def received(events: Watch, count: int) -> list[tuple[Any, ...]]:
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         found = [await events.__anext__() for _ in range(count)]
     return [(event.kind, event.key, event.value, event.previous) for event in found]
 
@@ -65,7 +66,9 @@ async def test_a_watch_reports_the_changes_of_a_set(port: LocalPort, pinned: boo
         assert await received(events, 1) == [("put", "x", None, None)]
 
 
-async def test_a_watch_reports_the_changes_of_a_queue_with_indexes(port: LocalPort) -> None:
+async def test_a_watch_reports_the_changes_of_a_queue_with_indexes(
+    port: LocalPort, autojump_clock: MockClock
+) -> None:
     queue = Queue(port, "", "q")
     await queue.offer_many(["a", "b"])
     async with queue.watch(initial=True, previous=True) as events:
@@ -105,7 +108,9 @@ async def test_a_watch_reports_the_changes_of_a_list_with_current_indexes(port: 
     assert copy == expected == ["A", "x"]
 
 
-async def test_each_change_of_leadership_is_observed_once_and_in_order(port: LocalPort) -> None:
+async def test_each_change_of_leadership_is_observed_once_and_in_order(
+    port: LocalPort, autojump_clock: MockClock
+) -> None:
     near, far = Election(port, "", "e"), Election(LocalPort(port.group), "", "e")
     seen: list[Leadership] = []
 

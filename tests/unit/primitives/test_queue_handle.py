@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 import trio
-from trio.testing import wait_all_tasks_blocked
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import ConfigMismatch, Overloaded, Retry, SessionLost, TooLarge
 from quorate.primitives.limits import VALUE_BYTES_MAX
@@ -112,7 +112,9 @@ async def test_offering_many_to_a_full_queue_reports_how_many_were_appended(pair
 
 
 @pytest.mark.parametrize("arrived", [True, False])
-async def test_a_cancelled_take_leaves_the_queue_as_it_was(pair: Pair, arrived: bool) -> None:
+async def test_a_cancelled_take_leaves_the_queue_as_it_was(
+    pair: Pair, arrived: bool, autojump_clock: MockClock
+) -> None:
     await pair.other.offer_many(["a", "b"])
     pair.near.delivers = False
     pair.near.sends = arrived

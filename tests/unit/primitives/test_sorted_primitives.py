@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from quorate.primitives import sorted_entries
 from quorate.primitives.codec import encode_key, encode_value
@@ -226,7 +227,9 @@ async def test_entries_of_an_ended_session_are_neither_found_nor_popped(port: Lo
     assert await other.size() == 0
 
 
-async def test_a_cancelled_append_leaves_no_entry_of_its_session(port: LocalPort) -> None:
+async def test_a_cancelled_append_leaves_no_entry_of_its_session(
+    port: LocalPort, autojump_clock: MockClock
+) -> None:
     of, other = SortedMap(port, "", "m"), SortedMap(LocalPort(port.group), "", "m")
     await of.put("w-", "kept", session=True)
     port.delivers = False

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from quorate.primitives.errors import Code
 from quorate.primitives.tree import HasChildren, NoParent, Tree
@@ -115,7 +116,9 @@ async def test_nodes_of_a_session_end_with_it_and_have_no_children(port: LocalPo
     assert await other.size() == 0
 
 
-async def test_a_cancelled_call_leaves_no_node_of_its_session(port: LocalPort) -> None:
+async def test_a_cancelled_call_leaves_no_node_of_its_session(
+    port: LocalPort, autojump_clock: MockClock
+) -> None:
     tree, other = Tree(port, "", "t"), Tree(LocalPort(port.group), "", "t")
     kept = await tree.create("/kept", session=True)
     port.delivers = False

@@ -25,6 +25,7 @@ from quorate.primitives.value import Value
 from quorate.primitives.value_machine import Op as ValueOp
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
+from tests.helpers.waiting import GUARD_S
 
 BYTES = b"\xff\x00"
 """No CBOR."""
@@ -55,7 +56,7 @@ async def listed(items: AsyncIterator[Any]) -> list[Any]:
 
 async def received(handle: Any, count: int, **options: Any) -> list[Any]:
     """Kinds, keys, values and former values of the first events of a watch."""
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         async with handle.watch(**options) as events:
             found = [await events.__anext__() for _ in range(count)]
     return [plain((event.kind, event.key, event.value, event.previous)) for event in found]
