@@ -9,6 +9,7 @@ import pytest
 import quorate.blocking
 from quorate.blocking import Client
 from quorate.testing import Cluster, cluster
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture(scope="session")
@@ -20,6 +21,6 @@ def node() -> Iterator[Cluster]:
 
 @pytest.fixture
 def client(node: Cluster) -> Iterator[Client]:
-    """A client for one test."""
-    with quorate.blocking.connect(node.url) as connected:
+    """A client for one test. Its session outlasts the guard, so an expiry cannot end a wait."""
+    with quorate.blocking.connect(node.url, session_timeout=10 * GUARD_S) as connected:
         yield connected

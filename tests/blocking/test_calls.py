@@ -16,6 +16,7 @@ import quorate.blocking
 from quorate.blocking import Client
 from quorate.router.blocking.blocks import Feed
 from quorate.testing import Cluster
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -52,8 +53,7 @@ def test_a_cached_map_is_read_from_any_thread(client: Client) -> None:
     with settings.cached() as entries:
         assert entries["size"] == 1
         settings.put("size", 2)
-        while entries["size"] == 1:
-            time.sleep(0.001)
+        wait_until(lambda: entries["size"] != 1)
         with ThreadPoolExecutor(1) as pool:
             assert pool.submit(dict, entries).result() == {"size": 2}
 
@@ -103,9 +103,11 @@ def test_a_call_that_takes_too_long_says_what_it_waited_for(client: Client) -> N
     with pytest.raises(TimeoutError, match=r"take\(\) of <queue nothing> took longer than 0.1 s"):
         client.queue("nothing").take(timeout=0.1)
     with quorate.blocking.connect("quorate://127.0.0.1:1") as cut_off:
-        text = r"get\(\) of <counter n> took longer than 0.5 s; no node can be reached: 127.0.0.1:1: conn"
+        with pytest.raises(quorate.Unavailable):
+            cut_off.reach(timeout=GUARD_S)  # Now the client knows the reason.
+        text = r"get\(\) of <counter n> took longer than 0.1 s; no node can be reached: 127.0.0.1:1: conn"
         with pytest.raises(TimeoutError, match=text):
-            cut_off.counter("n").get(timeout=0.5)
+            cut_off.counter("n").get(timeout=0.1)
 
 
 def test_a_call_that_took_too_long_leaves_nothing_behind(client: Client) -> None:
@@ -157,7 +159,7 @@ def test_a_worker_has_only_the_tasks_that_its_thread_asked_for(client: Client) -
     jobs.submit_many(range(2))
     for task in jobs.work(2):
         assert task.value == 0
-        assert jobs.take(timeout=10).value == 1
+        assert jobs.take(timeout=GUARD_S).value == 1
         break
 
 
@@ -174,7 +176,7 @@ def test_a_worker_completes_its_tasks_and_leaves_the_others(client: Client) -> N
         if len(done) == 3:
             break
     assert sorted(done) == [0, 1, 2]
-    last = jobs.take(timeout=10)
+    last = jobs.take(timeout=GUARD_S)
     assert (last.value, last.attempt) == (3, 1)
     assert last.complete()
     assert not last.complete()
@@ -186,10 +188,10 @@ def test_a_member_receives_only_the_messages_that_its_thread_asks_for(client: Cl
     with ThreadPoolExecutor(3) as pool, group.join("a") as member:  # Leaving ends the calls that wait.
         replies = [pool.submit(group.send, "a", number) for number in range(3)]
         for _ in replies:
-            for message in member.messages(timeout=10):
+            for message in member.messages(timeout=GUARD_S):
                 assert member.acknowledge(message, message.value)
                 break  # The next loop gets the others.
-        assert [reply.result(10).value for reply in replies] == [0, 1, 2]
+        assert [reply.result(GUARD_S).value for reply in replies] == [0, 1, 2]
 
 
 def test_a_loop_takes_messages_and_tasks_only_while_its_thread_waits(client: Client) -> None:
@@ -201,10 +203,10 @@ def test_a_loop_takes_messages_and_tasks_only_while_its_thread_waits(client: Cli
                     next(items)
             reply = client.submit(client.group("group with a loop").send, "a", 7)
             jobs.submit(7)
-            message = member.receive(timeout=10)
+            message = member.receive(timeout=GUARD_S)
             assert member.acknowledge(message, message.value)
-            assert reply.result(10).value == 7
-            with jobs.take(timeout=10) as task:
+            assert reply.result(GUARD_S).value == 7
+            with jobs.take(timeout=GUARD_S) as task:
                 assert task.attempt == 1
         with pytest.raises(TimeoutError):
             next(tasks)
@@ -217,12 +219,11 @@ def test_a_consumer_has_done_only_what_its_thread_has_done(client: Client) -> No
         assert log.saved("thread") == 0
         if entry.index == 2:
             break
-    entries = log.consume("thread", timeout=10)
+    entries = log.consume("thread", timeout=GUARD_S)
     assert [next(entries).value for _ in range(3)] == [0, 1, 2], "again, since no position was saved"
 
     def append_when_all_is_done() -> None:
-        while log.saved("thread") != 3:
-            time.sleep(0.01)
+        wait_until(lambda: log.saved("thread") == 3)
         log.append("more")
 
     with ThreadPoolExecutor(1) as pool:
@@ -268,18 +269,18 @@ def test_a_leader_learns_that_it_was_deposed(client: Client) -> None:
         assert not term.lost
         term.on_lost(deposed.set)
         assert election.evict(term.id)
-        assert deposed.wait(10)
+        assert deposed.wait(GUARD_S)
         assert term.lost
 
 
 def test_a_thread_learns_that_its_lock_is_gone(node: Cluster) -> None:
     lost = threading.Event()
-    with quorate.blocking.connect(node.url, session_timeout=3) as client:
+    with quorate.blocking.connect(node.url, session_timeout=3) as client:  # A keepalive finds it out.
         lock = client.lock("ended")
         with pytest.raises(quorate.SessionLost), lock as grant:
             grant.on_lost(lost.set)
             client.admin("session-end", client.session.id)
-            assert lost.wait(30)
+            assert lost.wait(GUARD_S)
             assert grant.lost
         with pytest.raises(ValueError, match="the block's own error"), lock:
             raise ValueError("the block's own error goes first")
@@ -304,10 +305,10 @@ def test_thousands_of_calls_wait_with_one_thread(client: Client) -> None:
 
 def test_a_cancelled_future_leaves_no_lock_behind(client: Client) -> None:
     lock = client.lock("submitted")
-    grant = client.submit(lock.acquire).result(10)
+    grant = client.submit(lock.acquire).result(GUARD_S)
     waiting = client.submit(lock.acquire)
     assert waiting.cancel()
-    assert client.submit(grant.release).result(10)
+    assert client.submit(grant.release).result(GUARD_S)
     with lock:
         pass
 
@@ -334,12 +335,14 @@ def test_a_blocking_call_in_a_callback_is_refused(client: Client) -> None:
         except RuntimeError as error:
             errors.append(str(error))
 
-    future = client.submit(client.counter("n").get)
+    queue = client.queue("with callbacks")
+    future = client.submit(queue.take)
     called = threading.Event()
     future.add_done_callback(callback)
     future.add_done_callback(lambda _: called.set())
-    assert called.wait(10)
-    assert errors == [] or "a blocking call on the client's own thread" in errors[0]
+    queue.offer("x")  # A future that is done already would run its callbacks in this thread.
+    assert called.wait(GUARD_S)
+    assert "a blocking call on the client's own thread" in errors[0]
 
 
 def test_closing_ends_waiting_calls(node: Cluster) -> None:
@@ -348,7 +351,7 @@ def test_closing_ends_waiting_calls(node: Cluster) -> None:
     client.counter("n").get()
     client.close()
     with pytest.raises(quorate.QuorateError, match="the client was closed while the call was under way"):
-        waiting.result(10)
+        waiting.result(GUARD_S)
     with pytest.raises(quorate.Unavailable, match="the client is closed") as closed:
         client.counter("n").get()
     assert closed.value.retry is quorate.Retry.NEVER, "the same client stays closed"
@@ -358,7 +361,7 @@ def test_closing_ends_waiting_calls(node: Cluster) -> None:
 def test_a_worker_that_is_closed_by_another_thread_finishes_its_task_and_ends(client: Client) -> None:
     jobs = client.work_queue("closed while it works")
     jobs.submit_many(range(2))
-    tasks, done = jobs.work(timeout=30), []
+    tasks, done = jobs.work(timeout=GUARD_S), []
     for task in tasks:
         with task:
             closing = threading.Thread(target=tasks.close)
@@ -372,7 +375,7 @@ def test_a_worker_that_is_closed_by_another_thread_finishes_its_task_and_ends(cl
 def test_an_iteration_that_is_closed_while_it_begins_ends(
     client: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    tasks = client.work_queue("closed while it begins").work(timeout=10)
+    tasks = client.work_queue("closed while it begins").work(timeout=GUARD_S)
     start = Feed.start
 
     async def start_late(feed: Feed) -> Feed:
@@ -391,10 +394,10 @@ def test_threads_that_share_an_iteration_work_at_the_same_time_and_leave_no_task
     tasks, together = jobs.work(4), threading.Barrier(4)
 
     def work(_: int) -> None:
-        together.wait(30)
+        together.wait(GUARD_S)
         for task in tasks:
             with task:
-                together.wait(30)  # Breaks unless four threads have a task.
+                together.wait(GUARD_S)  # Breaks unless four threads have a task.
             if jobs.stats().completed == 12:
                 tasks.close()
 

@@ -16,6 +16,7 @@ from quorate.blocking import Client
 from quorate.router.blocking.blocks import Feed
 from quorate.router.blocking.connection import Call, Connection
 from quorate.testing import Cluster
+from tests.helpers.waiting import GUARD_S
 
 
 class Stopped(Exception):
@@ -72,9 +73,9 @@ def kind(request: pytest.FixtureRequest, client: Client) -> str:
 
 
 def assert_is_there(url: str, kind: str) -> None:
-    """Another client gets it at once, and a task as if it was never taken."""
+    """Another client gets it before any session expires, and a task as if it was never taken."""
     with quorate.blocking.connect(url) as client:
-        taken = METHODS[kind](client)(timeout=5)
+        taken = METHODS[kind](client)(timeout=GUARD_S)
         assert taken is not None
         assert not kind.endswith("task") or taken.attempt == 1
 
@@ -98,7 +99,7 @@ def test_all_tasks_that_a_signals_handler_keeps_from_their_caller_go_to_the_next
         jobs.take_many(30)
     tasks = []
     while len(tasks) < 30:
-        tasks += jobs.take_many(30, timeout=30)
+        tasks += jobs.take_many(30, timeout=GUARD_S)
     assert {task.attempt for task in tasks} == {1}
 
 
@@ -115,14 +116,14 @@ def test_a_result_that_arrives_as_its_future_is_cancelled_goes_to_the_next_calle
     monkeypatch.setattr(Connection, "_finish", cancel_first)
     future = client.submit(METHODS[kind](client))
     with pytest.raises(CancelledError):
-        future.result(10)
+        future.result(GUARD_S)
     assert_is_there(node.url, kind)
 
 
 def test_a_result_that_arrives_as_the_client_is_closed_goes_to_the_next_caller(
     node: Cluster, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
-    closed = quorate.blocking.connect(node.url)
+    closed = quorate.blocking.connect(node.url, session_timeout=10 * GUARD_S)
     signal_after(monkeypatch, Call, "outcome")
     with handling(closed.close), pytest.raises(quorate.ClientClosed):
         METHODS[kind](closed)()
@@ -150,15 +151,15 @@ def test_a_message_that_its_member_did_not_get_is_received_by_the_next_call(
         sent = client.submit(group.send, "me", "hello")
         signal_after(monkeypatch, Call, "outcome")
         with handling(stop), pytest.raises(Stopped):
-            member.receive(timeout=10)
+            member.receive(timeout=GUARD_S)
         signal_after(monkeypatch, Feed, "first")
         with handling(stop), pytest.raises(Stopped):
             for _ in member.messages():
                 pass
-        message = member.receive(timeout=10)
+        message = member.receive(timeout=GUARD_S)
         assert message.value == "hello"
         assert member.acknowledge(message, "reply")
-        reply = sent.result(10)
+        reply = sent.result(GUARD_S)
         assert reply is not None and reply.value == "reply"
 
 
@@ -167,7 +168,7 @@ def test_an_interrupted_iteration_goes_on_with_the_item_that_it_did_not_give(
 ) -> None:
     jobs = client.work_queue("interrupted work")
     jobs.submit_many(range(2))
-    tasks = jobs.work(timeout=10)
+    tasks = jobs.work(timeout=GUARD_S)
     signal_after(monkeypatch, Feed, "first")
     with handling(stop), pytest.raises(Stopped):
         next(tasks)
@@ -185,10 +186,10 @@ def test_a_worker_that_is_stopped_in_a_task_has_not_failed(
     jobs = client.work_queue(f"stopped by {error.__name__}", attempts=1)
     jobs.submit("x")
     for _ in range(3):
-        with pytest.raises(error), jobs.take(timeout=10) as task:
+        with pytest.raises(error), jobs.take(timeout=GUARD_S) as task:
             assert task.attempt == 1
             raise error
     assert (jobs.stats().ready, jobs.stats().dead) == (1, 0)
-    with pytest.raises(Stopped), jobs.take(timeout=10):
+    with pytest.raises(Stopped), jobs.take(timeout=GUARD_S):
         raise Stopped
     assert jobs.stats().dead == 1

@@ -11,13 +11,15 @@ import pytest
 from quorate.blocking import Client
 from quorate.testing import Cluster
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
-START = """
+START = f"""
 import os, signal, sys, threading, time
 import quorate, quorate.blocking
-client = quorate.blocking.connect()
+GUARD_S = {GUARD_S:.0f}
+client = quorate.blocking.connect(session_timeout=10 * GUARD_S)
 visits, lock = client.counter("visits"), client.lock("lock")
 
 def interrupt_soon():
@@ -66,7 +68,7 @@ children = []
 for _ in range(4):
     child = os.fork()
     if not child:
-        signal.alarm(30)
+        signal.alarm(GUARD_S)
         assert connections() == 0, "a copy of the parent's connection is open"
         visits.increment()
         assert lock.try_acquire() is None, "the lock is the parent's"
@@ -99,7 +101,7 @@ grant = gate.acquire()
 for _ in range(3):
     child = fork()
     if not child:
-        signal.alarm(30)
+        signal.alarm(GUARD_S)
         workers.increment()
         assert gate.try_acquire() is None, "the lock is the parent's"
         sys.exit(0)
@@ -149,8 +151,8 @@ time.sleep(0.2)
 """,
     "has futures": 'futures = [client.submit(client.queue("empty").take) for _ in range(100)]',
     "is interrupted": """
-interrupt_soon()
 try:
+    interrupt_soon()
     client.queue("empty").take()
 except KeyboardInterrupt:
     pass
@@ -206,8 +208,8 @@ def test_an_interrupt_ends_a_waiting_call(node: Cluster, client: Client, wait: s
     with lock:
         process = start(node, f"""
 visits.get()
-interrupt_soon()
 try:
+    interrupt_soon()
     {WAITS[wait]}
 except KeyboardInterrupt:
     print("interrupted", flush=True)
@@ -228,8 +230,8 @@ def test_an_interrupt_that_another_thread_receives_ends_a_waiting_call(
 ) -> None:
     """Python does not end the main thread's wait then. The same happens if the signal arrives just before."""
     output = finish(start(node, f"""
-threading.Timer(0.2, signal.raise_signal, (signal.SIGINT,)).start()
 try:
+    threading.Timer(0.2, signal.raise_signal, (signal.SIGINT,)).start()
     client.queue("empty").take(timeout={timeout})
 except KeyboardInterrupt:
     print("interrupted")

@@ -8,6 +8,7 @@ import trio
 
 from quorate.primitives.limits import CLIENT_FRAME_BYTES_MAX
 from quorate.router.frames import Splitter
+from tests.helpers.waiting import GUARD_S
 
 
 class FrameStream:
@@ -19,7 +20,7 @@ class FrameStream:
 
     async def next(self) -> tuple[int, bytes] | None:
         """The next frame; None at the end of the stream."""
-        with trio.fail_after(5):
+        with trio.fail_after(GUARD_S):
             while (found := self._splitter.pop()) is None:
                 try:
                     data = await self.stream.receive_some(65536)
@@ -44,6 +45,6 @@ class Witness:
 
     async def until(self, holds: Callable[[], bool]) -> None:
         """Waits until something is so."""
-        with trio.fail_after(5):
+        with trio.fail_after(GUARD_S):
             while not holds():
                 await self._changed.wait()

@@ -12,6 +12,7 @@ from anyio.abc import SocketListener, SocketStream
 
 from quorate.router.client.driver import boottime_ms
 from tests.helpers.router_model import ModelCluster, ModelConnection
+from tests.helpers.waiting import GUARD_S
 
 
 class ServedLink:
@@ -116,7 +117,7 @@ async def serving(cluster: ModelCluster) -> AsyncIterator[ModelServer]:
         group.cancel_scope.cancel()
 
 
-async def until(condition: object, seconds: float = 3.0) -> None:
+async def until(condition: object, seconds: float = GUARD_S) -> None:
     """Waits until ``condition()`` holds; fails after ``seconds``."""
     end = time.monotonic() + seconds
     while not condition():  # type: ignore[operator]  # any callable

@@ -15,9 +15,15 @@ pytestmark = pytest.mark.usefixtures("interrupts_heeded")
 @pytest.mark.parametrize("limit", [None, 3600])
 def test_an_interrupt_that_another_thread_receives_ends_a_wait(limit: float | None) -> None:
     never = threading.Event()
-    threading.Timer(0.1, signal.raise_signal, (signal.SIGINT,)).start()
+    timers = [threading.Timer(0.1, signal.raise_signal, (signal.SIGINT,))]
+
+    def wait(seconds: float) -> bool:
+        if timers:  # The interrupt must not come before the wait begins.
+            timers.pop().start()
+        return never.wait(seconds)
+
     with pytest.raises(KeyboardInterrupt):
-        reached(never.wait, limit)
+        reached(wait, limit)
 
 
 @pytest.mark.parametrize("limit", [0.0, 0.3, 1.0, 2.5])

@@ -21,6 +21,7 @@ from quorate.primitives.lock import Lock
 from quorate.router.client.asyncio_driver import AsyncioDriver
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture(params=["asyncio", "uvloop"])
@@ -47,7 +48,7 @@ def serving_elsewhere(cluster: ModelCluster) -> Iterator[str]:
     thread = threading.Thread(target=trio.run, args=(serve,))
     thread.start()
     try:
-        yield urls.get(timeout=30)
+        yield urls.get(timeout=GUARD_S)
     finally:
         tokens[0].run_sync_soon(ended.set)
         thread.join()

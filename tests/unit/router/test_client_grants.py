@@ -14,6 +14,7 @@ from tests.helpers.moving_model import MovingCluster
 from tests.helpers.router_driver import counter
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
+from tests.helpers.waiting import GUARD_S
 
 
 @both_loops
@@ -34,8 +35,8 @@ async def test_a_lock_that_is_granted_after_its_slot_moved_reaches_a_busy_client
     async with (
         serving(cluster) as server,
         # Servers and clients share one busy event loop, so leases need time.
-        quorate.connect(server.url, session_timeout=60) as client,
-        quorate.connect(server.url, session_timeout=60) as other,
+        quorate.connect(server.url, session_timeout=10 * GUARD_S) as client,
+        quorate.connect(server.url, session_timeout=10 * GUARD_S) as other,
         anyio.create_task_group() as group,
     ):
         for number, ref in enumerate(counters):
@@ -58,7 +59,7 @@ async def test_a_lock_that_is_granted_after_its_slot_moved_reaches_a_busy_client
         busy.append(client._driver)
         await client.counter(counters[0].name).increment()
         await held.release()
-        await until(lambda: grants, 20)
+        await until(lambda: grants)
         busy.clear()
         assert await grants[0].release()
 

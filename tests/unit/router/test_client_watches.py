@@ -11,6 +11,7 @@ from quorate.primitives.handle import SEQUENTIAL, Causal
 from tests.helpers.loops import both_loops
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
+from tests.helpers.waiting import GUARD_S
 
 
 @both_loops
@@ -19,7 +20,7 @@ async def test_a_watch_gets_every_change_across_broken_connections() -> None:
     async with serving(cluster) as server, quorate.connect(server.url) as client:
         users = client.map("users")
         await users.put("a", 0)
-        with anyio.fail_after(20):
+        with anyio.fail_after(GUARD_S):
             async with users.watch(previous=True) as events:
                 for at in range(1, 60):
                     await users.put("a", at)
@@ -39,7 +40,7 @@ async def test_a_watch_from_the_position_of_a_listing_misses_nothing() -> None:
     async with serving(ModelCluster()) as server, quorate.connect(server.url) as client:
         users = client.map("users")
         await users.put_many({f"k{at}": at for at in range(100)})
-        with anyio.fail_after(20):
+        with anyio.fail_after(GUARD_S):
             found = {}
             async with users.watch(initial=True, progress=True) as events:
                 async for event in events:
@@ -61,18 +62,19 @@ async def test_a_waiting_watch_can_be_cancelled_and_fails_when_the_client_closes
                 await events.__anext__()
             assert scope.cancelled_caught
         async with anyio.create_task_group() as group:
-            ended = anyio.Event()
+            begun, ended = anyio.Event(), anyio.Event()
 
             async def wait(client: quorate.Client) -> None:
                 with pytest.raises(Unavailable, match="closed"):
                     async with client.map("users").watch() as events:
+                        begun.set()
                         await events.__anext__()
                 ended.set()
 
             async with quorate.connect(server.url) as client:
                 group.start_soon(wait, client)
-                await anyio.sleep(0.1)
-            with anyio.fail_after(3):
+                await until(begun.is_set)
+            with anyio.fail_after(GUARD_S):
                 await ended.wait()
         with pytest.raises(Unavailable):
             async with client.map("users").watch():

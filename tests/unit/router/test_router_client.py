@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import time
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 import anyio
@@ -22,6 +25,43 @@ from quorate.router.session.core import SessionCore
 from tests.helpers.loops import both_loops
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until
+from tests.helpers.waiting import GUARD_S
+
+
+@asynccontextmanager
+async def cancelled_once_waiting(cluster: ModelCluster) -> AsyncIterator[None]:
+    """Cancels the block when a call waits in the cluster. Fails if the block ends by itself."""
+
+    async def cancel() -> None:
+        await until(lambda: any(group.deferred for group in cluster.groups.values()))
+        tasks.cancel_scope.cancel()
+
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(cancel)
+        yield
+        pytest.fail("the call did not wait")
+
+
+@asynccontextmanager
+async def stepped_clock(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[None]:
+    """Advances the clock of the client and the server only while their event loop runs. So a busy computer
+    does not make a short session expire."""
+    now_ns = time.clock_gettime_ns(time.CLOCK_BOOTTIME)
+
+    async def advance() -> None:
+        nonlocal now_ns
+        while True:
+            await anyio.sleep(0.02)
+            now_ns += 20_000_000
+
+    monkeypatch.setattr(time, "clock_gettime_ns", lambda _: now_ns)
+    before_ms = boottime_ms()
+    time.sleep(0.002)  # noqa: ASYNC251  # The loop stalls.
+    assert boottime_ms() == before_ms, "the client reads another clock"
+    async with anyio.create_task_group() as tasks:
+        tasks.start_soon(advance)
+        yield
+        tasks.cancel_scope.cancel()
 
 
 @both_loops
@@ -129,12 +169,11 @@ async def test_calls_wait_for_a_node_until_their_callers_time_limit() -> None:
 async def test_a_cancelled_acquire_leaves_no_waiter_behind() -> None:
     async with serving(ModelCluster()) as server, quorate.connect(server.url) as client:
         async with quorate.connect(server.url) as other, client.lock("l"):
-            with anyio.move_on_after(0.1) as scope:
+            async with cancelled_once_waiting(server.cluster):
                 await other.lock("l").acquire()
-            assert scope.cancelled_caught
-            with anyio.fail_after(1):
+            with anyio.fail_after(GUARD_S):
                 assert await other.lock("l").try_acquire() is None
-        with anyio.fail_after(1):
+        with anyio.fail_after(GUARD_S):
             assert await client.lock("l").try_acquire() is not None
 
 
@@ -165,12 +204,10 @@ async def test_a_grant_that_arrives_as_its_call_is_cancelled_is_given_back(
 async def test_cancelling_the_whole_client_leaves_no_waiter_behind() -> None:
     async with serving(ModelCluster()) as server, quorate.connect(server.url) as client:
         grant = await client.lock("l").acquire()
-        with anyio.move_on_after(0.2) as scope:
-            async with quorate.connect(server.url) as other:
-                await other.lock("l").acquire()
-        assert scope.cancelled_caught
+        async with cancelled_once_waiting(server.cluster), quorate.connect(server.url) as other:
+            await other.lock("l").acquire()
         await grant.release()
-        with anyio.fail_after(1):
+        with anyio.fail_after(GUARD_S):
             assert await client.lock("l").try_acquire() is not None
 
 
@@ -218,8 +255,14 @@ async def test_a_released_lock_passes_to_the_next_client() -> None:
 
 
 @both_loops
-async def test_the_block_under_a_lock_is_cancelled_when_the_lease_is_lost() -> None:
-    async with serving(ModelCluster()) as server, quorate.connect(server.url, session_timeout=1.5) as client:
+async def test_the_block_under_a_lock_is_cancelled_when_the_lease_is_lost(
+    monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with (
+        stepped_clock(monkeypatch),
+        serving(ModelCluster()) as server,
+        quorate.connect(server.url, session_timeout=1.5) as client,
+    ):
         states: list[str] = []
 
         async def watch() -> None:
@@ -228,7 +271,7 @@ async def test_the_block_under_a_lock_is_cancelled_when_the_lease_is_lost() -> N
 
         async with anyio.create_task_group() as group:
             group.start_soon(watch)
-            with pytest.raises(quorate.SessionLost), anyio.fail_after(10):
+            with pytest.raises(quorate.SessionLost), anyio.fail_after(GUARD_S):
                 async with client.lock("l") as grant:
                     assert grant.state == LeaseState.CONNECTED
                     assert 0 < grant.remaining() <= 1.5
@@ -250,7 +293,7 @@ async def test_a_leaders_block_is_cancelled_when_another_client_deposes_it() -> 
         quorate.connect(server.url) as client,
         quorate.connect(server.url) as other,
     ):
-        with pytest.raises(quorate.Deposed), anyio.fail_after(5):
+        with pytest.raises(quorate.Deposed), anyio.fail_after(GUARD_S):
             async with client.election("e").campaign("first") as term:
                 assert await other.election("e").demote(term.id)
                 await anyio.sleep_forever()
@@ -260,13 +303,17 @@ async def test_a_leaders_block_is_cancelled_when_another_client_deposes_it() -> 
 
 
 @both_loops
-async def test_keepalives_hold_a_lock_for_longer_than_the_sessions_timeout() -> None:
+async def test_keepalives_hold_a_lock_for_longer_than_the_sessions_timeout(
+    monkeypatch: pytest.MonkeyPatch
+) -> None:
     async with (
+        stepped_clock(monkeypatch),
         serving(ModelCluster()) as server,
         quorate.connect(server.url, session_timeout=1.5) as client,
         client.lock("l") as grant,
     ):
-        await anyio.sleep(2.5)
+        end_ms = boottime_ms() + 2500
+        await until(lambda: boottime_ms() >= end_ms)
         assert grant.state == LeaseState.CONNECTED
 
 
@@ -329,7 +376,7 @@ async def test_a_call_to_a_server_of_another_protocol_fails() -> None:
         group.start_soon(listener.serve, speak)
         port = listener.extra(SocketAttribute.local_port)
         async with quorate.connect(f"quorate://localhost:{port}") as client:
-            with pytest.raises(quorate.ProtocolError), anyio.fail_after(3):
+            with pytest.raises(quorate.ProtocolError), anyio.fail_after(GUARD_S):
                 await client.counter("c").increment()
         group.cancel_scope.cancel()
 

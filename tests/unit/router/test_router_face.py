@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import quorate
+from tests.helpers.waiting import GUARD_S
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -23,8 +24,9 @@ def run(code: str, folder: Path) -> subprocess.CompletedProcess[str]:
         f"sys.meta_path[:] = [finder for finder in sys.meta_path if 'ditable' not in repr(finder)]\n{code}"
     )
     return subprocess.run(
-        [sys.executable, str(program)], capture_output=True, text=True, timeout=30, check=False, cwd=folder
-    )
+        [sys.executable, str(program)], capture_output=True, text=True, timeout=GUARD_S, check=False,
+        cwd=folder,
+    )  # fmt: skip
 
 
 @pytest.mark.parametrize("name", quorate.__all__)

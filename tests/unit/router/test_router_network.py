@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 ISOLATED = ("unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh")
 LISTENING = """
@@ -35,7 +36,7 @@ def test_the_ipv6_wildcard_accepts_ipv4_clients_too() -> None:
     hosts = ["::", "0:0:0:0:0:0:0:0", "0", "::ffff:0.0.0.0"]
     done = subprocess.run(
         [*ISOLATED, sys.executable, "-P", "-c", LISTENING, *hosts],
-        env=environment(), stdout=subprocess.PIPE, text=True, timeout=30, check=True,
+        env=environment(), stdout=subprocess.PIPE, text=True, timeout=GUARD_S, check=True,
     )  # fmt: skip
     assert done.stdout.splitlines() == [
         ":: accepts 127.0.0.1", ":: accepts ::1",

@@ -13,6 +13,7 @@ import trio.testing
 
 from quorate.router.link import LinkLost, SocketLink
 from quorate.router.poller import SelectorEpoll, SystemPoller
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture(params=[select.epoll, SelectorEpoll])
@@ -119,7 +120,7 @@ async def test_a_link_closed_by_the_callback_of_another_is_not_read(poller: Syst
         await trio.testing.wait_all_tasks_blocked()
         a.send(b"one")
         c.send(b"two")
-        with trio.move_on_after(5):
+        with trio.fail_after(GUARD_S):
             while not got:
                 await look(poller)
         assert len(got) == 1
