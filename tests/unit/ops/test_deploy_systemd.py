@@ -14,6 +14,7 @@ import pytest
 
 from quorate.ops import app
 from tests.helpers.devprocess import environment, free_port
+from tests.helpers.waiting import GUARD_S
 
 FOLDER = Path(__file__).parents[3] / "ops" / "deploy" / "systemd"
 ANALYZE = shutil.which("systemd-analyze")
@@ -102,7 +103,7 @@ def test_a_node_needs_no_sockets_and_no_memory_that_the_unit_denies(tmp_path: Pa
             assert process.stdout.readline() == f"ready: 127.0.0.1:{port}\n"
         finally:
             process.terminate()
-        assert process.wait(timeout=30) == 0
+        assert process.wait(timeout=GUARD_S) == 0
 
 
 def test_systemd_rates_the_exposure_of_the_unit_as_ok(unit: Path) -> None:

@@ -40,6 +40,7 @@ from quorate.ops.nodes.config import Options
 from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.devprocess import environment
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
+from tests.helpers.waiting import GUARD_S
 
 MAPS = path_of("v1", "configmaps", "default")
 
@@ -55,7 +56,7 @@ def config_map(api: FakeKubernetes, name: str, value: str) -> None:
 
 
 async def until(holds: Any) -> None:
-    with trio.fail_after(30):
+    with trio.fail_after(GUARD_S):
         while True:
             if holds():
                 return
@@ -384,7 +385,7 @@ async def test_a_lease_that_nobody_has_held_can_be_taken(api: FakeKubernetes) ->
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(Lease(Api(api.url), "default", "leader", "a").hold, work)
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             await working.wait()
         nursery.cancel_scope.cancel()
 
@@ -510,7 +511,7 @@ async def test_a_new_node_waits_for_a_busy_api_server(
 
 def page(port: int, path: str) -> int:
     """The status of a health check."""
-    connection = HTTPConnection("127.0.0.1", port, timeout=10)
+    connection = HTTPConnection("127.0.0.1", port, timeout=GUARD_S)
     try:
         connection.request("GET", path)
         return connection.getresponse().status
@@ -527,7 +528,7 @@ async def test_a_pod_is_healthy_while_it_restores_a_backup(
 
     def restore(start: Start, backup: Path) -> None:
         begun.set()
-        assert done.wait(30)
+        assert done.wait(GUARD_S)
 
     monkeypatch.setattr(Start, "_restore", restore)
     with refusing() as address:
@@ -566,7 +567,7 @@ def test_a_pod_that_waits_for_the_api_server_can_be_stopped(tmp_path: Path, numb
             assert pod.stderr is not None
             assert "cannot be reached" in pod.stderr.readline()
             pod.send_signal(number)
-            pod.wait(30)
+            pod.wait(GUARD_S)
             assert pod.returncode == 128 + number
             assert pod.stderr.read() == ""
 

@@ -231,8 +231,9 @@ async def test_the_command_for_another_node_is_accepted_by_serve_and_names_free_
 
 
 async def test_adding_a_node_waits_until_a_restored_one_has_told_its_addresses(
-    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str]
-) -> None:
+    enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str],
+    autojump_clock: trio.testing.MockClock,
+) -> None:  # fmt: skip
     cluster = Cluster(1)
     told = dict(cluster.nodes[0])
     cluster.nodes[0] |= {"client": "", "peer": ""}

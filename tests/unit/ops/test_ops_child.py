@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S
 
 HOLDER = """
 import sys, trio
@@ -46,7 +47,7 @@ def start(*command: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
 
 def run(*command: str, before: tuple[str, ...] = ()) -> tuple[int, str, str]:
     process = start(*command, before=before)
-    out, errors = process.communicate(timeout=30)
+    out, errors = process.communicate(timeout=GUARD_S)
     return process.returncode, out, errors
 
 
@@ -101,24 +102,26 @@ def test_signals_are_passed_on(number: signal.Signals) -> None:
     assert process.stdout is not None
     assert process.stdout.readline() == "up\n"
     os.kill(process.pid, number)
-    process.communicate(timeout=30)
+    process.communicate(timeout=GUARD_S)
     assert process.returncode == 33
 
 
-def test_what_a_command_leaves_running_is_stopped_but_daemons_stay() -> None:
-    deaf = "trap '' TERM; echo $$; exec sleep 60"
-    script = f"sh -c \"{deaf}\" & setsid sh -c 'echo $$; exec sleep 60' > $0 & sleep 0.3; exit 3"
-    process = start("sh", "-c", script, "/dev/stderr")
+def test_what_a_command_leaves_running_is_stopped_but_daemons_stay(tmp_path: Path) -> None:
+    deaf = "trap '' TERM; echo $$; exec sleep 600"
+    ending = 'until [ -e "$1" ]; do sleep 0.01; done; exit 3'
+    script = f"sh -c \"{deaf}\" & setsid sh -c 'echo $$; exec sleep 600' > $0 & {ending}"
+    process = start("sh", "-c", script, "/dev/stderr", str(tmp_path / "both run"))
     assert process.stdout is not None
     assert process.stderr is not None
     left, daemon = int(process.stdout.readline()), int(process.stderr.readline())
     try:
-        assert process.wait(timeout=30) == 3
+        (tmp_path / "both run").touch()
+        assert process.wait(timeout=GUARD_S) == 3
         assert gone(left)
         assert not gone(daemon)
     finally:
         os.kill(daemon, signal.SIGKILL)
-        process.communicate(timeout=30)
+        process.communicate(timeout=GUARD_S)
 
 
 def test_ctrl_z_is_ignored_without_a_shell_to_continue_the_command() -> None:
@@ -134,7 +137,7 @@ def test_ctrl_z_is_ignored_without_a_shell_to_continue_the_command() -> None:
     def wait_for(text: bytes, count: int) -> None:
         nonlocal shown
         while shown.count(text) < count:
-            assert select.select([keys], [], [], 20)[0], shown
+            assert select.select([keys], [], [], GUARD_S)[0], shown
             shown += os.read(keys, 100)
 
     try:
@@ -143,7 +146,7 @@ def test_ctrl_z_is_ignored_without_a_shell_to_continue_the_command() -> None:
         wait_for(b"^Z", 1)
         wait_for(b"on", shown.count(b"on") + 5)
         os.write(keys, b"\x03")
-        assert process.wait(timeout=30) == -signal.SIGINT
+        assert process.wait(timeout=GUARD_S) == -signal.SIGINT
     finally:
         os.close(keys)
         process.kill()

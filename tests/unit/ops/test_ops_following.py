@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import trio
 from rich.console import Console
+from trio.testing import MockClock
 
 from quorate.ops.commands.following import follow
 from quorate.ops.commands.top import _PAGES
@@ -19,6 +20,7 @@ from quorate.ops.commands.top_page import fitted
 from quorate.ops.common import Common
 from quorate.ops.output import Format, Live, Row
 from quorate.shards.monitoring.rates import frame
+from tests.helpers.waiting import GUARD_S
 
 LIVE = Live(lambda row: f"n is {row['n']}", ("n",))
 
@@ -44,14 +46,16 @@ async def test_rows_are_written_as_they_come(
     assert capsys.readouterr().out == out
 
 
-async def test_json_output_is_complete_even_if_interrupted(capsys: pytest.CaptureFixture[str]) -> None:
+async def test_json_output_is_complete_even_if_interrupted(
+    capsys: pytest.CaptureFixture[str], autojump_clock: MockClock
+) -> None:
     assert await follow(Common(write="json", timeout=0.05), LIVE, numbers(1)) == 0
     assert json.loads(capsys.readouterr().out) == [{"n": 0}]
     assert await follow(Common(write="json", timeout=0.05), LIVE, numbers(0)) == 0
     assert json.loads(capsys.readouterr().out) == []
 
 
-async def test_too_few_rows_at_the_time_limit_is_code_4() -> None:
+async def test_too_few_rows_at_the_time_limit_is_code_4(autojump_clock: MockClock) -> None:
     assert await follow(Common(timeout=0.05), LIVE, numbers(1), count=2) == 4
     assert await follow(Common(timeout=0.05), LIVE, numbers(2), count=2) == 0
 
@@ -63,7 +67,7 @@ async def test_a_signal_stops_a_watch_cleanly(number: signal.Signals, code: int)
         yield {"n": 0}
         await trio.sleep_forever()
 
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         assert await follow(Common(), LIVE, rows()) == code
 
 

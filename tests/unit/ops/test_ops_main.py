@@ -25,6 +25,7 @@ from quorate.primitives.errors import (
     Unavailable,
 )
 from tests.compiled import IS_COMPILED
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.mark.parametrize(
@@ -182,7 +183,7 @@ def test_a_short_command_loads_only_what_a_client_needs() -> None:
         f"print(*({set(others.split())} & set(sys.modules)) - before)"
     )
     done = subprocess.run(
-        [sys.executable, "-c", source], check=True, capture_output=True, text=True, timeout=30
+        [sys.executable, "-c", source], check=True, capture_output=True, text=True, timeout=GUARD_S
     )
     assert done.stdout == "\n"
 
@@ -214,6 +215,6 @@ async def test_an_interrupt_while_the_program_loads_shows_no_traceback() -> None
 )
 def test_closed_standard_streams_change_no_exit_code(command: str, code: int) -> None:
     line = f"{sys.executable} -m quorate {command}"
-    done = subprocess.run(["sh", "-c", line], capture_output=True, text=True, timeout=30, check=False)
+    done = subprocess.run(["sh", "-c", line], capture_output=True, text=True, timeout=GUARD_S, check=False)
     assert done.returncode == code
     assert "internal error" not in done.stderr

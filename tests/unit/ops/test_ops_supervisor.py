@@ -15,6 +15,7 @@ import trio.testing
 
 from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, Started, stop, supervise
 from quorate.ops.signals import describe_exit
+from tests.helpers.waiting import GUARD_S
 
 SERVES = "import sys, time; print('starting'); print('ready: here', flush=True); sys.stdin.read()"
 REFUSES = "import sys; sys.exit(1)"
@@ -31,7 +32,7 @@ def python(source: str) -> Service:
 @asynccontextmanager
 async def supervised(source: str, *, restart: bool) -> AsyncIterator[trio.MemoryReceiveChannel[Event]]:
     sending, receiving = trio.open_memory_channel[Event](10)
-    with trio.fail_after(20):
+    with trio.fail_after(GUARD_S):
         async with trio.open_nursery() as nursery:
 
             async def run() -> None:
@@ -77,7 +78,7 @@ async def test_a_process_that_is_finished_is_not_started_again(tmp_path: Path) -
     finished = tmp_path / "removed"
     sending, receiving = trio.open_memory_channel[Event](10)
     service = Service("n1", [sys.executable, "-c", f"open({str(finished)!r}, 'w')"], finished)
-    with trio.fail_after(20):
+    with trio.fail_after(GUARD_S):
         await supervise(service, sending, restart=True, pause_s=0.01)
     assert isinstance(receiving.receive_nowait(), Started)
     ended = receiving.receive_nowait()
@@ -106,7 +107,7 @@ async def test_a_process_that_ignores_term_is_killed_after_the_grace_period() ->
     process = await trio.lowlevel.open_process(python(DEAF).command, stdout=-1)
     assert process.stdout is not None
     await process.stdout.receive_some()
-    with trio.fail_after(10), trio.CancelScope() as scope:
+    with trio.fail_after(GUARD_S), trio.CancelScope() as scope:
         scope.cancel()
         await stop(process, grace_s=0.05)
     assert process.returncode == -signal.SIGKILL

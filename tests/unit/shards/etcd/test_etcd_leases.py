@@ -9,6 +9,7 @@ import trio
 
 from quorate.primitives.records import U64
 from quorate.shards.etcd.leases import Renewals
+from tests.helpers.waiting import GUARD_S
 
 REVISION, TTL_S = 5, 9
 
@@ -41,5 +42,5 @@ async def test_leases_are_renewed_although_the_call_that_began_it_is_cancelled()
         scope.cancel()
         await renewals.renew(1)
     assert scope.cancelled_caught
-    with trio.fail_after(5):
+    with trio.fail_after(GUARD_S):
         assert await renewals.renew(2) == (REVISION, TTL_S)

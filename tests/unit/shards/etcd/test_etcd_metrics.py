@@ -14,13 +14,12 @@ import quorate
 import quorate.blocking
 from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import EtcdClient, Refused
-
-PATIENCE_S = 30.0
+from tests.helpers.waiting import GUARD_S
 
 
 def metrics(port: int, address: str) -> dict[str, float]:
     """The metrics of one address for clients of etcd, by their names without what they have in common."""
-    page = HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)
+    page = HTTPConnection("127.0.0.1", port, timeout=GUARD_S)
     page.request("GET", "/metrics", headers={"connection": "close"})
     families = text_string_to_metric_families(page.getresponse().read().decode())
     samples = [sample for family in families for sample in family.samples]
@@ -38,14 +37,14 @@ def test_connections_watches_and_refusals_are_counted_for_each_address(tmp_path:
         etcd=(address, f"{other}/billing"), clients_per_address=2,
     )  # fmt: skip
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=PATIENCE_S)
+        replica.ready(timeout=GUARD_S)
         unused = metrics(port + 50, other)
-        with EtcdClient(address, PATIENCE_S) as one, EtcdClient(address, PATIENCE_S, token="wrong") as two:
+        with EtcdClient(address, GUARD_S) as one, EtcdClient(address, GUARD_S, token="wrong") as two:
             for key in (b"a", b"b"):
                 one.watch(key)
             with pytest.raises(Refused, match="invalid auth token"):
                 two.ask("Range", key=b"a")
-            with pytest.raises(ConnectionError), EtcdClient(address, PATIENCE_S) as three:
+            with pytest.raises(ConnectionError), EtcdClient(address, GUARD_S) as three:
                 three.ask("Range", key=b"a")
             found = metrics(port + 50, address)
             assert found["connections_max"] == unused["connections_max"] > 2
@@ -69,7 +68,7 @@ config = quorate.ReplicaConfig(
     name="n1", data="n1", listen="127.0.0.1:{port}", admin="127.0.0.1:{port + 50}", groups=1
 )
 with quorate.blocking.Replica(config) as replica:
-    replica.ready(timeout={PATIENCE_S})
+    replica.ready(timeout={GUARD_S})
     operators = http.client.HTTPConnection("127.0.0.1", {port + 50})
     operators.request("GET", "/metrics", headers={{"connection": "close"}})
     page = operators.getresponse().read().decode()
@@ -77,4 +76,4 @@ assert "quorate_etcd_connections" in page and "quorate_etcd_connections{{" not i
 loaded = [name for name in sys.modules if name.startswith(("quorate.shards.etcd", "quorate.router.grpc"))]
 assert not loaded, loaded
 """
-    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=2 * PATIENCE_S)
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, timeout=2 * GUARD_S)

@@ -24,6 +24,7 @@ from quorate.shards.etcd.link import UNREAD_BYTES_MAX, Link
 from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.port import Port
 from tests.helpers.grpcclient import GrpcClient, Reply
+from tests.helpers.waiting import GUARD_S
 
 
 class Service:
@@ -179,6 +180,7 @@ async def _poll(poller: SystemPoller) -> None:
 
 @asynccontextmanager
 async def serving(*, polled: bool = False, **settings: Any) -> AsyncIterator[Stage]:
+    settings.setdefault("unread_s", 2 * GUARD_S)
     service = Service()
     poller = SystemPoller() if polled else None
     port = Port(
@@ -189,7 +191,7 @@ async def serving(*, polled: bool = False, **settings: Any) -> AsyncIterator[Sta
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     number = listeners[0].socket.getsockname()[1]
     try:
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             async with trio.open_nursery() as nursery:
                 if poller is not None:
                     nursery.start_soon(_poll, poller)

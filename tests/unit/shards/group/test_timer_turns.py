@@ -13,6 +13,7 @@ import quorate
 from quorate.primitives.ids import GroupId
 from quorate.shards.engine.engine import Engine
 from quorate.shards.group.timers import ROWS_WANTED, TIMERS_AT_FIRST, TIMERS_MAX, TimerTurns, next_timer_limit
+from tests.helpers.waiting import GUARD_S
 
 
 def test_groups_get_turns_in_the_order_they_ask() -> None:
@@ -64,7 +65,7 @@ async def test_groups_remove_cleared_maps_one_group_at_a_time(
         await large.put_many({at: at for at in range(16 * 1000)})
         going_on.clear()
         await large.clear()
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             while removes():
                 await client.map("other").put("k", 1)
     assert max(going_on) == 1

@@ -26,6 +26,7 @@ from quorate.shards.monitoring import http_port
 from quorate.shards.monitoring.http_port import HttpPort
 from quorate.shards.monitoring.measured import MeasuredNode
 from tests.helpers.devprocess import ROOT, free_port
+from tests.helpers.waiting import GUARD_S
 
 ROW = re.compile(r"^\| `(quorate_\w+)` \| (\w+) \| (.*?) \| ", re.MULTILINE)
 
@@ -168,7 +169,7 @@ async def test_with_certificates_the_port_takes_only_clients_that_have_one(tmp_p
 async def test_clients_that_say_nothing_are_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_port, "REQUEST_S", 0.05)
     async with served() as port:
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
                 assert await stream.receive_some() == b""
 
@@ -185,7 +186,7 @@ async def test_a_port_that_is_full_serves_new_connections_before_those_that_rest
             found += await stream.receive_some()
 
     async with served() as port:
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             silent, asking = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(2)]
             await ask_again(asking)
             async with await trio.open_tcp_stream("127.0.0.1", port) as refused:

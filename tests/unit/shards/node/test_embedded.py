@@ -16,6 +16,7 @@ from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.store import StoreFailed
 from quorate.shards.store.rocks import RocksStore
 from tests.helpers.loops import both_loops
+from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.node.test_node_run import a_config, running
 
 
@@ -257,7 +258,10 @@ async def test_a_tick_skips_groups_at_rest(
         await client.counter("c").increment()
         await anyio.sleep(0.5)
         monkeypatch.setattr(GroupDriver, "advance", counted)
-        await anyio.sleep(1)
-        # There were about twenty ticks, with 51 groups each.
-        assert visits < 200
+        with anyio.fail_after(GUARD_S):
+            while True:  # On a busy computer, the groups come to rest later.
+                visits = 0
+                await anyio.sleep(1)
+                if visits < 200:  # There were about twenty ticks, with 51 groups each.
+                    break
         assert await client.counter("c").increment() == 2

@@ -84,8 +84,10 @@ def test_a_timeout_releases_what_the_block_holds(run: Run, tmp_path: Path) -> No
                     limit.reschedule(asyncio.get_running_loop().time())
                     await asyncio.Event().wait()
         await free(tmp_path)
+        holding = asyncio.create_task(hold_forever(tmp_path, holds))
+        await asyncio.wait_for(holds.wait(), WAIT_S)
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(hold_forever(tmp_path, holds), 1)
+            await asyncio.wait_for(holding, 0.01)
         await free(tmp_path)
 
     run(main())

@@ -16,6 +16,7 @@ from structlog.testing import capture_logs
 import quorate
 from quorate.shards.system.state import LEVEL
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.node.test_replica import members
 
 
@@ -46,13 +47,13 @@ async def place(tmp_path: Path) -> AsyncIterator[Place]:
 @asynccontextmanager
 async def running(config: quorate.ReplicaConfig) -> AsyncIterator[quorate.Client]:
     async with members({config.name: config}) as replicas, replicas[config.name].client() as client:
-        with trio.fail_after(20):
+        with trio.fail_after(GUARD_S):
             yield client
 
 
 async def refusal(config: quorate.ReplicaConfig) -> str:
     """Why the node cannot start."""
-    with pytest.raises(quorate.StartError) as refused, trio.fail_after(20):
+    with pytest.raises(quorate.StartError) as refused, trio.fail_after(GUARD_S):
         async with quorate.Replica(config):
             await trio.sleep_forever()
     return str(refused.value)
@@ -93,7 +94,7 @@ async def test_a_name_in_use_and_an_emptied_directory_are_refused_without_any_ef
 
 async def test_a_node_that_asks_at_a_port_for_clients_says_so(place: Place) -> None:
     wrong = replace(place.joiner, join=place.founder.listen)
-    with capture_logs() as logged, trio.fail_after(20):
+    with capture_logs() as logged, trio.fail_after(GUARD_S):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(refusal, wrong)
             while not any(line["event"] == "cannot join yet" for line in logged):  # noqa: ASYNC110

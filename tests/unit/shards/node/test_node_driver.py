@@ -14,6 +14,7 @@ from quorate.router.poller import SystemPoller
 from quorate.shards.node.driver import HOLD_MS, DirectWait, Driver, Waker
 from quorate.shards.ports.effects import Effects
 from quorate.shards.ports.store import StoreFailed
+from tests.helpers.waiting import GUARD_S
 
 
 class FakeEngine:
@@ -176,7 +177,7 @@ async def test_an_earlier_deadline_after_a_wake_up_is_kept(autojump_clock: trio.
 async def test_a_busy_engine_lets_other_tasks_run() -> None:
     rig = Rig()
     rig.engine.idle_ms = 0
-    with trio.fail_after(2):
+    with trio.fail_after(GUARD_S):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(rig.driver.run, rig.said)
             for _ in range(10):

@@ -47,6 +47,8 @@ from quorate.shards.process import authenticator as authenticating
 from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.system.access import NO_ACCESS, Token
 from tests.helpers.by_hand import FrameStream, Witness
+from tests.helpers.router_server import until
+from tests.helpers.waiting import GUARD_S
 
 A_MAP = ShardMap(3, b"c" * 16, b"salt", {}, {}, [0] * SLOTS, [1] * SLOTS)
 BOOT_ID = b"b" * 16
@@ -117,9 +119,9 @@ Serving = Callable[..., AbstractAsyncContextManager[Rig]]
 
 @asynccontextmanager
 async def _serving(
-    poller: SystemPoller | None, *, clients_max: int = 10, handshake_s: float = 30,
+    poller: SystemPoller | None, *, clients_max: int = 10, handshake_s: float = 2 * GUARD_S,
     capabilities: Capabilities = CAPABILITIES, per_address_max: int | None = None,
-    per_user_max: int | None = None, audit: Audit | None = None, unread_s: float = 40,
+    per_user_max: int | None = None, audit: Audit | None = None, unread_s: float = 2 * GUARD_S,
     authenticator: Authenticator | None = None,
 ) -> AsyncIterator[Rig]:  # fmt: skip
     engine = FakeEngine()
@@ -377,12 +379,12 @@ async def test_a_node_without_free_descriptors_serves_once_there_are_some(
         try:
             await waiting.connect(("127.0.0.1", rig.port))
             await client.stream.send_all(encode_hello("test"))
-            with trio.move_on_after(0.15) as waited:
+            await until(lambda: "client connections cannot be accepted now" in capsys.readouterr().err)
+            with trio.move_on_after(0.1) as waited:
                 await client.next()
             assert waited.cancelled_caught
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-        assert "client connections cannot be accepted now" in capsys.readouterr().err
         found = await client.next()
         assert found is not None
         assert found[0] == FrameKind.WELCOME
@@ -531,7 +533,9 @@ async def test_a_client_that_does_not_read_its_answers_is_not_read_either(servin
         await rig.engine.until(lambda: len(rig.engine.frames) == 2)
 
 
-async def test_a_client_that_reads_nothing_is_disconnected_and_a_slow_one_is_not(serving: Serving) -> None:
+async def test_a_client_that_reads_nothing_is_disconnected_and_a_slow_one_is_not(
+    serving: Serving, mock_clock: trio.testing.MockClock
+) -> None:
     async with serving(unread_s=1) as rig:
         slow, idle = await rig.greeted(), await rig.greeted()
         answer = encode_answers([(1, bytes(1 << 20))])
@@ -540,9 +544,13 @@ async def test_a_client_that_reads_nothing_is_disconnected_and_a_slow_one_is_not
                 rig.server.send(number, [answer])
             await client.stream.send_all(encode_requests([(1, 1, b"x")]))
         for _ in range(12):
-            await trio.sleep(0.1)
+            await trio.testing.wait_all_tasks_blocked(0.005)
+            mock_clock.jump(0.1)
             assert await slow.next() is not None
-        await rig.engine.until(lambda: 1 in rig.engine.closed)
+        with trio.fail_after(5):
+            while 1 not in rig.engine.closed:
+                await trio.testing.wait_all_tasks_blocked(0.005)
+                mock_clock.jump(0.1)
         assert rig.engine.closed == [1]
 
 

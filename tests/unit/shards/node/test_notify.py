@@ -15,6 +15,7 @@ import trio.testing
 from quorate.ops import app
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.shards.store.directory import StoreDirectory
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture(params=["path", "abstract"])
@@ -78,7 +79,7 @@ async def test_the_watchdog_hears_of_a_busy_loop_but_not_of_one_that_hangs(
         nursery.start_soon(work)
         nursery.start_soon(service.report, ready, str, "serving")
         pings = 0
-        with trio.fail_after(30):
+        with trio.fail_after(GUARD_S):
             while pings < 5:
                 await trio.lowlevel.checkpoint()
                 pings += received(listening).count("WATCHDOG=1")

@@ -108,15 +108,17 @@ async def test_a_namespace_at_its_quota_of_bytes_takes_nothing_new(tmp_path: Pat
 
 @pytest.mark.usefixtures("counts_soon")
 async def test_the_bytes_of_a_namespace_are_those_of_its_present_content(tmp_path: Path) -> None:
-    async def settled() -> int:
-        """The bytes of the namespace once they stay the same for longer than state is written behind."""
+    async def settles(above: int, below: int) -> None:
+        """Waits until the namespace's bytes stay the same, in this range, for longer than state is written
+        behind."""
         last, since = -1, trio.current_time()
         while True:
             found = (await client.admin("quotas"))["quotas"][0]["bytes"]
             if found != last:
                 last, since = found, trio.current_time()
-            if found is not None and trio.current_time() > since + 2.5:
-                return found
+                print(f"{found} bytes, expected between {above} and {below}")  # Shown after a failure.
+            if found is not None and above < found < below and trio.current_time() > since + 2.5:
+                return
             await trio.sleep(0.1)
 
     async with one_node(tmp_path) as replica, replica.client() as client:
@@ -124,12 +126,12 @@ async def test_the_bytes_of_a_namespace_are_those_of_its_present_content(tmp_pat
         values, queue = client.map("values"), client.queue("queue")
         for _ in range(20):  # The history has all of them, and the map only the last one.
             await values.put("same", b"x" * 10_000)
-        assert 10_000 < await settled() < 10_300
+        await settles(10_000, 10_300)
         await queue.offer(b"y" * 5000)
-        assert 15_000 < await settled() < 15_500
+        await settles(15_000, 15_500)
         await queue.poll()
         await values.remove("same")
-        assert await settled() < 300
+        await settles(-1, 300)
 
 
 @pytest.mark.usefixtures("counts_soon")

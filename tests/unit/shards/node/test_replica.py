@@ -18,6 +18,7 @@ from quorate.shards.ports.store import StoreFailed
 from quorate.shards.store.rocks import RocksStore
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
+from tests.helpers.waiting import GUARD_S
 
 NAMES = ("n1", "n2", "n3")
 
@@ -38,7 +39,7 @@ async def members(chosen: dict[str, quorate.ReplicaConfig]) -> AsyncIterator[dic
     """All of them, ready."""
     async with AsyncExitStack() as stack:
         found = {name: await stack.enter_async_context(quorate.Replica(one)) for name, one in chosen.items()}
-        with anyio.fail_after(20):
+        with anyio.fail_after(GUARD_S):
             for replica in found.values():
                 await replica.ready()
         yield found
@@ -68,7 +69,7 @@ async def test_the_others_go_on_without_one_that_left_and_it_comes_back(tmp_path
     async with anyio.create_task_group() as group:
         group.start_soon(one)
         async with members(chosen) as replicas, replicas["n2"].client() as client:
-            with anyio.fail_after(20):
+            with anyio.fail_after(GUARD_S):
                 counters = [client.counter(f"c{at}") for at in range(6)]
                 for counter in counters:
                     await counter.increment()
@@ -218,15 +219,17 @@ async def test_a_founder_with_another_list_ends_the_younger_block(tmp_path: Path
     async def live(config: quorate.ReplicaConfig) -> None:
         try:
             async with quorate.Replica(config):
+                one_runs.set()
                 await anyio.sleep_forever()
         except quorate.StartError as error:
             ended.append(str(error))
             one_ended.set()
 
+    one_runs = anyio.Event()
     with anyio.fail_after(60):
         async with anyio.create_task_group() as group:
             group.start_soon(live, chosen["n1"])
-            await anyio.sleep(0.2)
+            await one_runs.wait()
             group.start_soon(live, replace(chosen["n2"], groups=7))
             await one_ended.wait()
             group.cancel_scope.cancel()

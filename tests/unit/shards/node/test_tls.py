@@ -27,6 +27,7 @@ from quorate.shards.process.certificate import naming_warning
 from quorate.shards.process.certificate_ends import certificate_ends, end_warnings
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
+from tests.helpers.waiting import GUARD_S
 
 
 def files(directory: Path, name: str | None) -> quorate.Tls:
@@ -59,7 +60,7 @@ def address(certs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[s
     """The address of a node that accepts TLS only."""
     config = configured(certs, tmp_path_factory.mktemp("node"))
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=30)
+        replica.ready(timeout=GUARD_S)
         yield str(config.advertise)
 
 
@@ -67,7 +68,7 @@ def address(certs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[s
 async def test_a_client_sends_and_receives_more_than_a_socket_holds(address: str, certs: Path) -> None:
     async with quorate.connect(f"quorate://{address}", tls=files(certs, "alice")) as client:
         names = client.map("m")
-        with anyio.fail_after(20):
+        with anyio.fail_after(GUARD_S):
             async with anyio.create_task_group() as group:
                 for at in range(8):
                     group.start_soon(names.put, at, os.urandom(900_000))
@@ -115,7 +116,7 @@ async def test_a_refused_client_learns_the_remedy(
 ) -> None:
     url = f"quorate://{address.replace('127.0.0.1', host)}"
     async with quorate.connect(url, tls=files(certs, who)) as client:
-        with pytest.raises(quorate.Unavailable) as caught, anyio.fail_after(20):
+        with pytest.raises(quorate.Unavailable) as caught, anyio.fail_after(GUARD_S):
             await client.reach()
     assert words in str(caught.value)
 
@@ -126,7 +127,7 @@ def test_a_client_without_a_ca_is_told_to_name_it(address: str) -> None:
         quorate.blocking.connect(f"quorates://{address}") as client,
         pytest.raises(quorate.Unavailable, match=words),
     ):
-        client.reach(timeout=20)
+        client.reach(timeout=GUARD_S)
 
 
 @pytest.mark.parametrize("port", ["peer", "admin"])
@@ -137,20 +138,20 @@ def test_a_client_at_another_port_of_the_node_is_told_so(port: str, tmp_path: Pa
     tls = files(certs, "n1") if port == "peer" else None
     config = quorate.ReplicaConfig(name="n1", data=tmp_path, groups=1, tls=tls, **addresses)
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=30)
+        replica.ready(timeout=GUARD_S)
         own = files(certs, "alice") if port == "peer" else None
         with (
             quorate.blocking.connect(f"quorate://{addresses[port]}", tls=own) as client,
             pytest.raises(quorate.Unavailable, match="connect to the address of its --listen"),
         ):
-            client.reach(timeout=20)
+            client.reach(timeout=GUARD_S)
 
 
 @both_loops
 async def test_a_client_without_tls_is_told_so(address: str) -> None:
     async with quorate.connect(f"quorate://{address}") as client:
         with pytest.raises(quorate.QuorateError, match="accepts TLS only; connect with a CA"):
-            with anyio.fail_after(20):
+            with anyio.fail_after(GUARD_S):
                 await client.counter("c").increment()
 
 
@@ -161,7 +162,7 @@ async def test_a_client_with_tls_is_told_that_the_node_has_none(tmp_path: Path, 
     tls = files(certs, "alice")
     async with quorate.Replica(config), quorate.connect(f"quorate://{address}", tls=tls) as client:
         with pytest.raises(quorate.Unavailable, match="it does not use TLS; connect without TLS, or start"):
-            with anyio.fail_after(20):
+            with anyio.fail_after(GUARD_S):
                 await client.reach()
 
 
@@ -172,15 +173,15 @@ async def test_one_port_accepts_both_while_a_cluster_changes_over(tmp_path: Path
         await replica.ready()
         for tls in (None, files(certs, "alice")):
             async with quorate.connect(f"quorate://{config.advertise}", tls=tls) as client:
-                with anyio.fail_after(20):
+                with anyio.fail_after(GUARD_S):
                     await client.counter("c").increment()
 
 
 async def test_the_peer_port_refuses_a_clients_certificate(address: str, certs: Path) -> None:
     host, port = address.split(":")
-    dial = partial(open_stream, host, int(port) + 100, 5)
+    dial = partial(open_stream, host, int(port) + 100, GUARD_S)
     link = SocketLink(*await dial_secured(dial, SYSTEM, Credentials(files(certs, "alice")), host))
-    with trio.fail_after(20):
+    with trio.fail_after(GUARD_S):
         assert b"'CN=alice' is not a node's certificate" in await link.receive()
     link.close()
 

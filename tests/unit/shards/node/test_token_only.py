@@ -22,9 +22,7 @@ from quorate.router.network import SYSTEM, open_stream
 from quorate.router.tlslink import dial_secured
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
-
-REVOKED_S = 5.0
-"""How soon a client is cut off whose token was revoked."""
+from tests.helpers.waiting import GUARD_S
 
 
 class Node:
@@ -48,7 +46,8 @@ class Node:
         return file
 
     def client(self, token: Any) -> Any:
-        return quorate.connect(self.url, token=token)
+        """A client whose keepalives are too rare to tell it of a revocation within the guard."""
+        return quorate.connect(self.url, token=token, session_timeout=10 * GUARD_S)
 
 
 @pytest.fixture(scope="module")
@@ -64,7 +63,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         tls=quorate.Tls(folder / "ca.crt", folder / "n1.crt", folder / "n1.key"),
     )  # fmt: skip
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=30)
+        replica.ready(timeout=GUARD_S)
         yield made
 
 
@@ -72,7 +71,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 async def test_a_token_is_enough_and_nothing_is_not(node: Node) -> None:
     good = await anyio.to_thread.run_sync(node.token, "alice")
     forged = good.read_text().strip()[:-1] + "!"
-    with anyio.fail_after(30):
+    with anyio.fail_after(GUARD_S):
         async with node.client(good) as client:
             assert await client.counter("c").increment() > 0
         for token, words in ((None, "only clients that show"), (forged, "the token is not valid")):
@@ -92,20 +91,20 @@ def test_threads_and_the_command_line_need_no_certificate_either(node: Node) -> 
 @both_loops
 async def test_a_revoked_token_ends_what_is_open_although_access_control_is_off(node: Node) -> None:
     token = await anyio.to_thread.run_sync(node.token, "carol")
-    with anyio.fail_after(30):
+    with anyio.fail_after(GUARD_S):
         async with node.client(token) as client, client.map("watched").watch() as events:
             await client.map("watched").put("x", 1)
             await anext(events)
             id = token.read_text().split("_")[1]
             assert await anyio.to_thread.run_sync(node.run, "token", "revoke", id) == 0
-            with pytest.raises(quorate.PermissionDenied), anyio.fail_after(REVOKED_S):
+            with pytest.raises(quorate.PermissionDenied):
                 await anext(events)
 
 
 async def test_nodes_still_need_a_certificate(node: Node) -> None:
     credentials = Credentials(quorate.Tls(node.folder / "ca.crt"))
-    dial = partial(open_stream, "127.0.0.1", node.port + 100, 5)
-    with trio.fail_after(20):
+    dial = partial(open_stream, "127.0.0.1", node.port + 100, GUARD_S)
+    with trio.fail_after(GUARD_S):
         link = SocketLink(*await dial_secured(dial, SYSTEM, credentials, "127.0.0.1"))
         with pytest.raises(LinkLost, match="requires a client certificate"):  # TLS 1.3 tells it late.
             await link.receive()

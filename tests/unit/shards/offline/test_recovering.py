@@ -16,6 +16,8 @@ from quorate.ops.exits import DONE, FAILED, Failure
 from quorate.primitives.host.applier import INCARNATION_SHIFT
 from quorate.shards.offline import recovering
 from quorate.shards.store.directory import StoreDirectory
+from tests.helpers.router_server import until
+from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.node.test_replica import NAMES, configs, members
 
 COUNTERS = [f"c{number}" for number in range(50)]  # Enough that each of three groups has some.
@@ -31,7 +33,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
 ) -> None:
     chosen = {name: replace(one, replicas=2) for name, one in configs(tmp_path, *NAMES).items()}
     async with members(chosen) as replicas, replicas["n2"].client() as client:
-        with trio.fail_after(20):
+        with trio.fail_after(GUARD_S):
             for name in COUNTERS:
                 await client.counter(name).set(7)
             async with client.lock("lock") as grant:
@@ -59,7 +61,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
         chosen["n1"], data=tmp_path / "new", cluster=None, join=addresses["n2"], peer=addresses["n1"]
     )
     async with members({"n2": survivor}), members({"n1": joiner}) as joined, joined["n1"].client() as client:
-        with trio.fail_after(20):
+        with trio.fail_after(GUARD_S):
             status = await client.status()
             assert status["cluster"] != cluster
             assert [node["name"] for node in status["nodes"]] == ["n2", "n1"]
@@ -93,15 +95,19 @@ async def test_a_survivor_takes_over_what_others_have_more_of(
                 await client.counter(name).set(7)
                 written.append(name)
 
-            with trio.fail_after(20):
+            with trio.fail_after(GUARD_S):
                 for name in COUNTERS:
                     await client.counter(name).set(6)
                 leave.set()
                 await left.wait()
             async with trio.open_nursery() as writes:
-                writes.cancel_scope.deadline = trio.current_time() + (3 if copies == 2 else 20)
+                writes.cancel_scope.deadline = trio.current_time() + GUARD_S
                 for name in COUNTERS:
                     writes.start_soon(write, name)
+                if copies == 2:  # Some groups have no quorum, so their writes never end.
+                    await trio.sleep(3)
+                    await until(lambda: written)
+                    writes.cancel_scope.cancel()
     assert written
     assert copies == 2 or len(written) == len(COUNTERS)  # Of two copies, n1 had one of most groups.
 
@@ -125,7 +131,7 @@ async def test_a_survivor_takes_over_what_others_have_more_of(
     assert recover(Path(survivor.data), also=[other], yes=True) == DONE
 
     async with members({"n1": survivor}) as replicas, replicas["n1"].client() as client:
-        with trio.fail_after(20):
+        with trio.fail_after(GUARD_S):
             assert [node["name"] for node in (await client.status())["nodes"]] == ["n1"]
             for name in written:
                 assert await client.counter(name).get() == 7

@@ -24,8 +24,12 @@ from quorate.shards.system.levels import Levels
 from quorate.shards.system.placement import Founding
 from quorate.shards.system.state import ClusterState
 from tests.helpers.by_hand import Witness
+from tests.helpers.waiting import GUARD_S
 
-QUICK = MuxTiming(pause_s_min=0.005, pause_s_max=0.05, probe_s=0.05, beat_s=0.05, silent_beats_max=20)
+QUICK = MuxTiming(
+    connect_s=GUARD_S, handshake_s=2 * GUARD_S, pause_s_min=0.005, pause_s_max=0.05, probe_s=0.05,
+    beat_s=0.05, silent_beats_max=20,
+)  # fmt: skip
 A_MAP = ShardMap(3, b"c" * 16, b"salt", {}, {}, [0] * SLOTS, [1] * SLOTS)
 
 

@@ -34,10 +34,15 @@ from quorate.shards.peers.mux import Mux, MuxTiming
 from quorate.shards.ports.effects import Priority
 from quorate.shards.process.config import Address
 from tests.helpers.by_hand import FrameStream, Witness
+from tests.helpers.waiting import GUARD_S
 
-QUICK = MuxTiming(pause_s_min=0.005, pause_s_max=0.05, probe_s=0.05, beat_s=0.05, silent_beats_max=600)
+QUICK = MuxTiming(
+    connect_s=GUARD_S, handshake_s=2 * GUARD_S, pause_s_min=0.005, pause_s_max=0.05, probe_s=0.05,
+    beat_s=0.05, silent_beats_max=round(2 * GUARD_S / 0.05),
+)  # fmt: skip
 """Connects quickly, and gives nobody up because this computer is busy."""
-IMPATIENT = replace(QUICK, handshake_s=0.5, silent_beats_max=20)
+IMPATIENT = replace(QUICK, silent_beats_max=20)
+"""The node counts beats, not seconds, so a stall of the event loop adds only one."""
 
 
 class Owner(Witness):
@@ -308,7 +313,7 @@ async def test_invalid_bytes_close_their_connection_only(raw: Connect, what: str
 
 
 async def test_a_slow_handshake_is_ended(raw: Connect) -> None:
-    (b,) = await places("b", IMPATIENT)
+    (b,) = await places("b", replace(QUICK, handshake_s=0.1))
     async with b.running():
         peer = await raw(b)
         await peer.stream.send_all(b"\0")
@@ -316,14 +321,16 @@ async def test_a_slow_handshake_is_ended(raw: Connect) -> None:
 
 
 async def test_the_number_of_open_handshakes_is_limited(
-    raw: Connect, monkeypatch: pytest.MonkeyPatch
+    raw: Connect, monkeypatch: pytest.MonkeyPatch, mock_clock: trio.testing.MockClock
 ) -> None:
     monkeypatch.setattr(mux_module, "HANDSHAKES_MAX", 3)
-    (b,) = await places("b", IMPATIENT)
+    mock_clock.rate = 1
+    (b,) = await places("b")
     async with b.running() as in_b:
         waiting = [await raw(b) for _ in range(3)]
         await trio.testing.wait_all_tasks_blocked(0.02)
         assert await (await raw(b)).next() is None
+        mock_clock.jump(QUICK.handshake_s)
         for peer in waiting:
             await peer.until_refused()  # Their handshakes have timed out.
         peer = await raw(b)
@@ -366,7 +373,7 @@ async def test_a_refused_peer_gets_the_reason_and_is_not_up() -> None:
 async def test_the_latest_cause_is_known_for_each_peer_that_cannot_be_reached() -> None:
     first, second = await places("ab")
     async with first.running():
-        with trio.fail_after(10):
+        with trio.fail_after(GUARD_S):
             while "b" not in first.mux.problems():  # noqa: ASYNC110  # There is no event for it.
                 await trio.sleep(0.01)
             assert "connection refused" in first.mux.problems()["b"]

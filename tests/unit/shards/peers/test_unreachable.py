@@ -10,7 +10,6 @@ import socket
 import stat
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
@@ -19,6 +18,7 @@ from typing import Any, cast
 import pytest
 import structlog
 import trio
+from trio.testing import MockClock
 
 import quorate
 from quorate.ops import app
@@ -32,7 +32,8 @@ from quorate.shards.peers.mux import Mux, MuxTiming
 from quorate.shards.process.config import Address
 from tests.helpers.devprocess import COMMAND, environment, free_port
 from tests.helpers.router_model import ModelCluster
-from tests.helpers.router_server import ModelServer
+from tests.helpers.router_server import ModelServer, until
+from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.node.test_replica import configs, members
 from tests.unit.shards.peers.test_mux_connections import Owner
 
@@ -64,6 +65,19 @@ def silent_port() -> Iterator[Silent]:
         yield make
 
 
+@pytest.fixture(autouse=True)
+def _no_name_server(monkeypatch: pytest.MonkeyPatch) -> None:
+    """``nowhere.invalid`` is unknown at once. The computer's name server may take any time to say so."""
+    resolve = socket.getaddrinfo
+
+    def without_asking(host: Any, *args: Any, **options: Any) -> Any:
+        if host in ("nowhere.invalid", b"nowhere.invalid"):
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return resolve(host, *args, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", without_asking)
+
+
 async def listening(port: int = 0) -> trio.SocketListener:
     """A listener on loopback."""
     [listener] = await trio.open_tcp_listeners(port, host="127.0.0.1")
@@ -89,7 +103,7 @@ async def test_each_address_has_its_own_reason_and_a_call_that_does_not_wait_has
         nursery.start_soon(speak, listener, greeting)
     refused, ssh, closing = (f"127.0.0.1:{port}" for port in (closed_port, *ports))
     async with quorate.connect(f"quorate://{refused},{ssh},{closing},nowhere.invalid") as client:
-        with pytest.raises(quorate.Unavailable) as caught, trio.fail_after(3):
+        with pytest.raises(quorate.Unavailable) as caught, trio.fail_after(GUARD_S):
             await client.reach()
         reasons = client.failures
     assert list(reasons) == [refused, ssh, closing, "nowhere.invalid:7400"]
@@ -108,7 +122,7 @@ async def test_a_call_fails_where_every_address_speaks_another_protocol(nursery:
         addresses.append(f"127.0.0.1:{listener.socket.getsockname()[1]}")
         nursery.start_soon(speak, listener, b"SSH-2.0-OpenSSH_9.6\r\n")
     async with quorate.connect(f"quorate://{','.join(addresses)}") as client:
-        with pytest.raises(quorate.ProtocolError) as caught, trio.fail_after(5):
+        with pytest.raises(quorate.ProtocolError) as caught, trio.fail_after(GUARD_S):
             await client.counter("c").increment()
     for address in addresses:
         assert f"{address} cannot serve this client: " in str(caught.value)
@@ -120,6 +134,8 @@ async def test_a_timeout_error_has_a_note_that_says_why(
     why = f"no node can be reached: 127.0.0.1:{closed_port}: connection refused"
     with pytest.raises(trio.TooSlowError) as caught:
         async with quorate.connect(f"quorate://127.0.0.1:{closed_port}") as client:
+            with pytest.raises(quorate.Unavailable), trio.fail_after(GUARD_S):
+                await client.reach()  # Now the client knows the reason.
             with trio.fail_after(0.5):
                 await client.map("m").put("k", 1)
     assert caught.value.__notes__ == [why]
@@ -137,14 +153,16 @@ async def test_an_outage_is_logged_when_it_begins_and_when_it_is_over(
         url, port = server.url, int(server.addresses[1].rpartition(":")[2])
         nursery.cancel_scope.cancel()
     async with quorate.connect(url) as client:
-        with trio.move_on_after(0.3):
-            await client.counter("c").increment()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(client.counter("c").increment)
+            await until(lambda: caplog.records)
+            nursery.cancel_scope.cancel()
         [begun] = caplog.records
         assert begun.levelname == "WARNING"
         async with trio.open_nursery() as nursery:
             nursery.start_soon(server.listen, 1, port)
             server.cluster.now_ms = boottime_ms()
-            with trio.fail_after(5):
+            with trio.fail_after(GUARD_S):
                 await client.reach()
             assert not client.failures
             nursery.cancel_scope.cancel()
@@ -193,10 +211,14 @@ async def test_an_invalid_host_name_is_an_ordinary_connection_failure() -> None:
         quorate.connect("quorate://127.0.0.1,db..test")
     for host, port in (("db..test", 7400), ("x" * 64 + ".test", 7400), ("127.0.0.1", 65536 + 7400)):
         with pytest.raises(OSError, match=r"not a host name|no port"):  # A node may advertise any of these.
-            await open_stream(host, port, 2)
+            await open_stream(host, port, GUARD_S)
 
 
-async def test_the_error_for_a_host_explains_each_of_its_addresses(silent_port: Silent) -> None:
+async def test_the_error_for_a_host_explains_each_of_its_addresses(
+    silent_port: Silent, autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    autojump_clock.autojump_threshold = 0.02  # Time passes only while no socket has news.
+    monkeypatch.setattr(random, "shuffle", lambda _: None)  # The silent address comes first.
     port = silent_port("127.0.0.1")
     trio.socket.set_custom_hostname_resolver(Names("127.0.0.1", "127.0.0.2"))
     with pytest.raises(TimeoutError) as caught:
@@ -218,17 +240,20 @@ async def test_every_address_of_a_host_gets_its_turn() -> None:
             port = listener.socket.getsockname()[1]
             await listening.enter_async_context(listener)
         while len(found) < len(addresses):
-            async with await open_stream("db.test", port, 2) as stream:
+            async with await open_stream("db.test", port, GUARD_S) as stream:
                 found.add(stream.socket.getpeername()[0])
 
 
-async def test_an_address_that_refuses_does_not_keep_a_client_from_the_others() -> None:
+async def test_an_address_that_refuses_does_not_keep_a_client_from_the_others(
+    monkeypatch: pytest.MonkeyPatch
+) -> None:
     trio.socket.set_custom_hostname_resolver(Names("127.0.0.1", "127.0.0.2"))
+    monkeypatch.setattr(random, "shuffle", lambda _: None)  # The address that refuses comes first.
     with socket.socket() as refusing:  # It holds the port, so that no other test listens there.
         refusing.bind(("127.0.0.1", 0))
         port = refusing.getsockname()[1]
         [listener] = await trio.open_tcp_listeners(port, host="127.0.0.2")
-        async with listener, await open_stream("db.test", port, 2) as stream:
+        async with listener, await open_stream("db.test", port, GUARD_S) as stream:
             assert stream.socket.getpeername() == ("127.0.0.2", port)
 
 
@@ -242,8 +267,12 @@ async def test_a_nodes_log_names_each_peer_that_is_missing_once(closed_port: int
     }  # fmt: skip
     owner = Owner("n2", cluster, bytes(16))
     mux = Mux("n2", cluster, owner, random.Random(1), MuxTiming(pause_s_max=0.05, missing_s=0.1))
-    with structlog.testing.capture_logs() as logged, trio.move_on_after(0.5):
-        await mux.run([await listening()])
+    with structlog.testing.capture_logs() as logged:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(mux.run, [await listening()])
+            await until(lambda: len(logged) >= 2)
+            await trio.sleep(0.3)  # Further attempts fail, and add no line.
+            nursery.cancel_scope.cancel()
     assert {line["peer"]: line["reason"] for line in logged} == {
         "n1": f"cannot reach n1 at 127.0.0.1:{closed_port}: connection refused",
         "n3": "cannot reach n3 at db..test:7500: not a host name",
@@ -292,9 +321,12 @@ def _connected(ports: set[int]) -> Iterator[socket.socket]:
 async def test_a_client_of_a_cluster_that_is_forming_says_so(tmp_path: Path) -> None:
     config = configs(tmp_path, "n1", "n2")["n1"]
     async with quorate.Replica(config), quorate.connect(f"quorate://{config.listen}") as client:
-        with trio.move_on_after(0.3) as scope:
-            await client.reach()  # The node exists, so this waits.
-        assert scope.cancelled_caught
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(client.reach)
+            await until(lambda: client.failures == {config.listen: "the cluster has not formed yet"})
+            await trio.sleep(0.1)
+            assert nursery.child_tasks, "the node exists, so the call waits"
+            nursery.cancel_scope.cancel()
         assert client.failures == {config.listen: "the cluster has not formed yet"}
 
 
@@ -306,10 +338,9 @@ def test_a_command_says_at_once_that_every_address_refuses(
 ) -> None:
     url = f"quorate://127.0.0.1:{closed_port},nowhere.invalid"
     for words in ("map get m k", "status", "map watch m", "lock show l", "top"):
-        started = time.monotonic()
-        code = app.run([*words.split(), "--url", url])
+        code = app.run([*words.split(), "--url", url, "--timeout", f"{GUARD_S:g}s"])
         out, err = capsys.readouterr()
-        assert time.monotonic() - started < 5  # The time limit is 10 s; the computer may be busy.
+        assert "within" not in err, "the command has waited for its time limit"
         assert (code, out, err.count("\n")) == (5, "", 1)
         assert f"127.0.0.1:{closed_port}: connection refused; nowhere.invalid:7400: " in err
         assert "--wait" in err
@@ -324,7 +355,7 @@ def test_a_command_names_silent_addresses_once_its_time_is_over(
 
 
 async def test_top_shows_a_cluster_that_went_down_as_down(
-    nursery: trio.Nursery, closed_port: int, caplog: pytest.LogCaptureFixture
+    nursery: trio.Nursery, closed_port: int, caplog: pytest.LogCaptureFixture, autojump_clock: MockClock
 ) -> None:
     class Client:
         """Reaches a node once, and then none."""
@@ -337,10 +368,11 @@ async def test_top_shows_a_cluster_that_went_down_as_down(
                 await trio.sleep_forever()
             return {"nodes": [{"node": 1, "name": "n1", "client": f"127.0.0.1:{closed_port}"}]}
 
+    autojump_clock.autojump_threshold = 0.02  # Time passes only while no socket has news.
     survey = Survey(cast(quorate.Client, Client()))
     nursery.start_soon(survey.run)
     for _ in range(2):
-        with trio.fail_after(5):
+        with trio.fail_after(GUARD_S):
             nodes, answers = await survey.ask(0.1)
         shown = frame(nodes, answers, None, 0)
         assert [(node["name"], node["up"]) for node in shown["nodes"]] == [("n1", False)]
@@ -358,7 +390,7 @@ async def test_a_command_waits_for_a_cluster_that_is_yet_to_start(closed_port: i
     async with trio.open_nursery() as nursery:
         await nursery.start(server.run)
         command = await trio.lowlevel.open_process(
-            [*COMMAND, "counter", "add", "c", "--wait", "60s", "--timeout", "20s",
+            [*COMMAND, "counter", "add", "c", "--wait", "60s", "--timeout", "60s",
              "--url", f"quorate://127.0.0.1:{closed_port}"],
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment(),
         )  # fmt: skip

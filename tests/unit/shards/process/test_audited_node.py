@@ -14,6 +14,7 @@ import quorate.blocking
 from quorate.ops import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S
 
 
 class Node(NamedTuple):
@@ -46,7 +47,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         tls=quorate.Tls(certs / "ca.crt", certs / "n1.crt", certs / "n1.key"),
     )  # fmt: skip
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=30)
+        replica.ready(timeout=GUARD_S)
         yield Node(f"127.0.0.1:{port}", certs, log)
 
 

@@ -26,6 +26,7 @@ from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.process.config import NodeFailed, StartError
 from quorate.shards.process.faults import PAUSE_S_MAX, PAUSE_S_MIN, Contained, keep_running
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S
 
 ENDING = (StoreFailed, StoreDamaged, StartError, NodeFailed, InvariantViolation, KeyboardInterrupt)
 
@@ -130,11 +131,11 @@ def test_only_a_node_of_the_cluster_can_tell_another_one_to_stop(code: str, tmp_
         name="n1", data=tmp_path, listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 1}", groups=1
     )
     with quorate.blocking.Replica(config) as replica, replica.client() as client:
-        replica.ready(timeout=30)
+        replica.ready(timeout=GUARD_S)
         with socket.create_connection(("127.0.0.1", port + 1)) as connection:
             connection.sendall(encode_refused(Refusal(code, "go away")))
             assert connection.recv(1000) == b""
-        assert client.counter("n").add(1, timeout=30) == 1
+        assert client.counter("n").add(1, timeout=GUARD_S) == 1
     assert not (tmp_path / "removed").exists()
 
 

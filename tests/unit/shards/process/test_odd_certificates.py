@@ -23,6 +23,7 @@ from quorate.router.certificates import CertificateError, Credentials
 from quorate.router.x509 import Certificate
 from tests.helpers.devprocess import free_port
 from tests.helpers.odd_certificates import ODD, UNREADABLE, sign
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture(scope="module")
@@ -48,7 +49,7 @@ def address(certs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[s
         name="n1", data=tmp_path_factory.mktemp("node"), listen=address, groups=1, tls=files(certs)
     )
     with quorate.blocking.Replica(config) as replica:
-        replica.ready(timeout=30)
+        replica.ready(timeout=GUARD_S)
         yield address
 
 
@@ -56,7 +57,7 @@ def address(certs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[s
 def test_a_client_is_served_whatever_else_is_in_its_certificate(what: str, certs: Path, address: str) -> None:
     tls = sign(certs, "odd", *ODD[what])
     with quorate.blocking.connect(f"quorate://{address}", tls=tls) as client:
-        assert client.counter("n").add(1, timeout=30) > 0
+        assert client.counter("n").add(1, timeout=GUARD_S) > 0
 
 
 def test_a_client_without_a_readable_name_is_refused_and_the_node_serves_others(
@@ -65,10 +66,10 @@ def test_a_client_without_a_readable_name_is_refused_and_the_node_serves_others(
     tls = sign(certs, "odd", UNREADABLE)
     refused = pytest.raises(quorate.QuorateError, match="its certificate cannot be read")
     with quorate.blocking.connect(f"quorate://{address}", tls=tls) as client, refused:
-        client.counter("n").get(timeout=30)
+        client.counter("n").get(timeout=GUARD_S)
     create_client(certs, "alice", 1, force=True)
     with quorate.blocking.connect(f"quorate://{address}", tls=files(certs, "alice")) as client:
-        client.counter("n").get(timeout=30)
+        client.counter("n").get(timeout=GUARD_S)
 
 
 def test_the_fields_of_a_certificate_are_those_that_cryptography_reads(certs: Path) -> None:

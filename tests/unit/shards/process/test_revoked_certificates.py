@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ssl
-import threading
 from functools import partial
 from pathlib import Path
 
@@ -20,8 +19,7 @@ from quorate.router.network import SYSTEM, open_stream
 from quorate.router.tlslink import dial_secured
 from quorate.router.x509 import Certificate
 from tests.helpers.devprocess import free_port
-
-CUT_OFF_S = 10.0
+from tests.helpers.waiting import GUARD_S
 
 
 @pytest.fixture
@@ -46,38 +44,29 @@ def configured(certs: Path, address: str) -> quorate.ReplicaConfig:
 def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     with quorate.blocking.Replica(configured(certs, address)) as replica:
-        replica.ready(timeout=30)
-        connect = partial(quorate.blocking.connect, f"quorate://{address}")
+        replica.ready(timeout=GUARD_S)
+        connect = partial(quorate.blocking.connect, f"quorate://{address}", session_timeout=10 * GUARD_S)
         with connect(tls=files(certs, "bob")) as bob, connect(tls=files(certs, "alice")) as alice:
             bob.map("m").put("x", 1)
-            refusals: list[BaseException] = []
-
-            def follow() -> None:
-                try:
-                    with bob.map("m").watch() as events:
-                        next(iter(events))
-                except quorate.PermissionDenied as error:
-                    refusals.append(error)
-
-            watcher = threading.Thread(target=follow)
-            watcher.start()
-            assert app.run(["cert", "revoke", "bob", "--dir", str(certs)]) == 0
-            watcher.join(CUT_OFF_S)
-            assert "the certificate was revoked; create a new one" in str(refusals[0])
+            cut_off = pytest.raises(quorate.PermissionDenied, match="certificate was revoked; create a new")
+            events = bob.map("m").watch(timeout=GUARD_S)
+            with cut_off, events:
+                assert app.run(["cert", "revoke", "bob", "--dir", str(certs)]) == 0
+                next(events)
             assert alice.map("m").get("x") == 1
         refused = pytest.raises(quorate.PermissionDenied, match="was revoked")
         with connect(tls=files(certs, "bob")) as bob, refused:
-            bob.map("m").get("x", timeout=10)
+            bob.map("m").get("x", timeout=GUARD_S)
         create_client(certs, "bob", 1, force=True)
         with connect(tls=files(certs, "bob")) as bob:
-            assert bob.map("m").get("x", timeout=10) == 1
+            assert bob.map("m").get("x", timeout=GUARD_S) == 1
 
 
 def test_a_client_whose_files_have_a_new_certificate_outlives_the_old_one(certs: Path) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     with quorate.blocking.Replica(configured(certs, address)) as replica:
-        replica.ready(timeout=30)
-        connect = partial(quorate.blocking.connect, f"quorate://{address}")
+        replica.ready(timeout=GUARD_S)
+        connect = partial(quorate.blocking.connect, f"quorate://{address}", session_timeout=10 * GUARD_S)
         with (
             connect(tls=files(certs, "bob")) as bob, connect(tls=files(certs, "alice")) as alice,
             bob.map("m").watch() as events, bob.lock("l") as held,
@@ -89,10 +78,10 @@ def test_a_client_whose_files_have_a_new_certificate_outlives_the_old_one(certs:
             with pytest.raises(quorate.PermissionDenied, match="was revoked"):
                 while True:  # The node reads the list within two seconds, and cuts off whom it names.
                     with connect(tls=files(certs, "old")) as old:
-                        old.map("m").get("x", timeout=10)
-            alice.map("m").put("x", 1, timeout=10)
+                        old.map("m").get("x", timeout=GUARD_S)
+            alice.map("m").put("x", 1, timeout=GUARD_S)
             assert next(iter(events)).key == "x"
-            assert bob.map("m").get("x", timeout=10) == 1
+            assert bob.map("m").get("x", timeout=GUARD_S) == 1
             assert held.state == "connected"
 
 
@@ -102,8 +91,8 @@ async def test_who_dials_refuses_a_revoked_node(certs: Path) -> None:
         (certs / "old.crt").write_bytes((certs / "ca.crt").read_bytes())
         former = quorate.Tls(certs / "old.crt", certs / "alice.crt", certs / "alice.key")
         host, port = address.split(":")
-        dial = partial(open_stream, host, int(port), 5)
-        with trio.fail_after(20):
+        dial = partial(open_stream, host, int(port), GUARD_S)
+        with trio.fail_after(GUARD_S):
             stream, _ = await dial_secured(dial, SYSTEM, Credentials(former), host)
             stream.socket.close()
             await trio.to_thread.run_sync(revoke, certs, "n1")

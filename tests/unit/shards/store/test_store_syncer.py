@@ -17,6 +17,7 @@ from quorate.shards.ports.store import StoreFailed
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore
 from quorate.shards.store.syncer import BEGIN_S, SyncThread
+from tests.helpers.waiting import GUARD_S
 
 
 class Disk:
@@ -30,7 +31,7 @@ class Disk:
     def sync(self) -> None:
         self.threads.add(threading.get_ident())
         self.begun.put(None)
-        outcome = self.outcomes.get(timeout=5)
+        outcome = self.outcomes.get(timeout=GUARD_S)
         if outcome is not None:
             raise outcome
 
@@ -45,7 +46,7 @@ class Door:
         self.calls.put((call, args))
 
     def answer(self) -> Any:
-        call, args = self.calls.get(timeout=5)
+        call, args = self.calls.get(timeout=GUARD_S)
         return call(*args)
 
 
@@ -53,12 +54,12 @@ def test_requests_during_a_sync_share_the_next() -> None:
     disk, door = Disk(), Door()
     syncer = SyncThread(disk, door, lambda number: ("done", number), lambda error: ("failed", error))
     syncer.request(1)
-    disk.begun.get(timeout=5)
+    disk.begun.get(timeout=GUARD_S)
     for number in (2, 3, 4):
         syncer.request(number)
     disk.outcomes.put(None)
     assert door.answer() == ("done", 1)
-    disk.begun.get(timeout=5)
+    disk.begun.get(timeout=GUARD_S)
     disk.outcomes.put(None)
     assert door.answer() == ("done", 4)
     syncer.close()
@@ -71,7 +72,7 @@ def test_failed_sync_is_reported_once_and_never_tried_again() -> None:
     disk, door = Disk(), Door()
     syncer = SyncThread(disk, door, lambda number: ("done", number), lambda error: ("failed", str(error)))
     syncer.request(1)
-    disk.begun.get(timeout=5)
+    disk.begun.get(timeout=GUARD_S)
     syncer.request(2)
     disk.outcomes.put(StoreFailed("no medium"))
     assert door.answer() == ("failed", "no medium")
@@ -84,21 +85,26 @@ def test_failed_sync_is_reported_once_and_never_tried_again() -> None:
 def test_begin_waits_for_the_requested_sync_unless_another_one_runs() -> None:
     disk, door = Disk(), Door()
     syncer = SyncThread(disk, door, lambda number: ("done", number), lambda error: ("failed", error))
-    for number in (1, 3):
+    deadline = time.monotonic() + GUARD_S
+    number, in_time = -1, 0
+    while in_time < 2:  # On a busy computer, a wait can end at its limit instead.
+        assert time.monotonic() < deadline, "each wait has ended at its limit"
+        number += 2
         began = time.perf_counter()
         syncer.request(number)
         syncer.begin()
+        is_taken = syncer._queue.empty()
         if time.perf_counter() - began < BEGIN_S:
-            disk.begun.get(timeout=BEGIN_S)
-        else:  # The computer was too busy, and the wait has ended at its limit.
-            disk.begun.get(timeout=5)
+            assert is_taken, "the wait has ended before the thread took the request"
+            in_time += 1
+        disk.begun.get(timeout=GUARD_S)
         syncer.begin()  # Does not wait a second time.
         syncer.request(number + 1)
         syncer.begin()  # Another sync is running, so this does not wait.
         assert disk.begun.empty()
         disk.outcomes.put(None)
         assert door.answer() == ("done", number)
-        disk.begun.get(timeout=5)
+        disk.begun.get(timeout=GUARD_S)
         disk.outcomes.put(None)
         assert door.answer() == ("done", number + 1)
     syncer.close()
@@ -107,18 +113,19 @@ def test_begin_waits_for_the_requested_sync_unless_another_one_runs() -> None:
 def test_begin_gives_up_if_the_sync_does_not_begin() -> None:
     door = Door()
     entered, let_go = threading.Event(), threading.Event()
+    released: list[bool] = []
 
     class Held(Door):
         def run_sync_soon(self, call: Callable[..., object], *args: Any) -> None:
             entered.set()
-            let_go.wait(5)
+            released.append(let_go.wait(GUARD_S))
             door.run_sync_soon(call, *args)
 
     disk = Disk()
     disk.outcomes.put(None)
     syncer = SyncThread(disk, Held(), lambda number: number, lambda error: error)
     syncer.request(1)
-    assert entered.wait(5)
+    assert entered.wait(GUARD_S)
     syncer._finish(1)  # The loop has the result, but the thread has not returned to its queue.
     syncer.request(2)
     syncer.begin()
@@ -126,6 +133,7 @@ def test_begin_gives_up_if_the_sync_does_not_begin() -> None:
     disk.outcomes.put(None)
     assert door.answer() == 1
     assert door.answer() == 2
+    assert released == [True, True], "the wait has ended while the thread was held"
     syncer.close()
 
 

@@ -9,6 +9,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -33,6 +34,7 @@ from quorate.router.frames import HEADER_BYTES, FrameKind, encode_control, encod
 from quorate.shards.access.audit import Caller
 from quorate.shards.ports.effects import Effects
 from quorate.shards.telemetry.traces import CONTEXT_BYTES, WAITING_MAX, Traces
+from tests.helpers.waiting import GUARD_S, PAUSE_S
 
 SLOW = "x" * 1_000_000
 """A value that no disk writes within a millisecond."""
@@ -165,7 +167,8 @@ def blocking(url: str) -> None:
 
 def wait_for(received: list[ExportTraceServiceRequest], trace_id: int, calls: int) -> dict[str, Any]:
     """The node's spans of a trace, once it has those of so many calls."""
-    for _ in range(100):
+    deadline = time.monotonic() + GUARD_S
+    while True:
         found = [
             span for request in list(received) for part in request.resource_spans
             for scope in part.scope_spans for span in scope.spans
@@ -173,8 +176,8 @@ def wait_for(received: list[ExportTraceServiceRequest], trace_id: int, calls: in
         ]  # fmt: skip
         if sum(span.name == "answer" for span in found) >= calls:
             return {span.name: span for span in reversed(found)}
-        threading.Event().wait(0.1)
-    raise AssertionError(f"the collector got {[span.name for span in found]}")
+        assert time.monotonic() < deadline, f"the collector got {[span.name for span in found]}"
+        time.sleep(PAUSE_S)
 
 
 def test_nodes_inside_a_program_trace_its_calls_to_the_disk(
