@@ -14,7 +14,7 @@ import quorate.blocking
 from quorate.ops import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.devprocess import free_port
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 
 class Node(NamedTuple):
@@ -86,8 +86,13 @@ def test_a_user_cannot_take_all_connections(node: Node) -> None:
     try:
         for client in clients[:3]:
             client.counter("c").increment()
-        with pytest.raises(TimeoutError, match="'bob' already has 3 connections"):
-            clients[3].counter("c").increment(timeout=1)
+
+        def reason() -> str:
+            with pytest.raises(TimeoutError) as caught:
+                clients[3].counter("c").increment(timeout=0.2)
+            return str(caught.value)
+
+        wait_until(lambda: "'bob' already has 3 connections" in reason(), state=reason)
         assert node.run("counter", "get", "c") == 0
     finally:
         for client in clients:
