@@ -2,18 +2,20 @@
 #
 #   make dev                          three nodes on loopback with 16 groups
 #   make dev ARGS="--nodes 1"         with other options of `quorate dev`
-#   make test                         all tests, most of them on the compiled wheel if there is a C compiler;
-#                                     takes 15 to 30 minutes on two processors
-#   make test ARGS="tests/unit -x"    with other arguments to pytest, on the sources
+#   make test                         every kind of test once, on the compiled wheel if there is a C compiler;
+#                                     takes at most 8 minutes on two processors, after installing and compiling
+#   make test ARGS="tests/unit -x"    the tests that these arguments to pytest name, long ones too, on the sources
+#   make test-long                    the other tests, and more seeds; takes less than an hour
+#   make test-long PART=releases      only these parts, with commas; docs/testing.md lists them
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
-#   make test-fast                    the tests that run on the compiled wheel; takes ARGS, too
+#   make test-fast                    those of `make test` that run on the compiled wheel; takes ARGS, too
 #   make generated                    write anew what follows from the sources, such as docs/api.md
 
 .DELETE_ON_ERROR:
 .SUFFIXES:
-.PHONY: help dev tell-time test wheel fast test-fast lint generated install install-dev install-test install-bench install-peers \
-	install-peers-fast install-faults lock clean
+.PHONY: help dev tell-time test test-long wheel fast test-fast lint generated install install-dev install-test \
+	install-bench install-peers install-peers-fast install-faults lock clean
 
 # The interpreter for .venv, unless PYTHON names one: the first of these on the whole PATH that was built with
 # optimizations, or else the first that runs and is Python 3.11 or newer.
@@ -42,37 +44,46 @@ UV_COMPILE := $(BIN)/uv pip compile --quiet --universal --python-version 3.11 --
 # anew.
 export PYTHONDONTWRITEBYTECODE :=
 
-# Runs test files in parallel, in the order of tests/conftest.py: the long ones first. Two more than there are
-# processors, since tests of real processes often wait for these.
-SIDE_BY_SIDE = --numprocesses $$(($$(getconf _NPROCESSORS_ONLN) + 2)) --dist loadfile --no-loadscope-reorder
+# Workers run whole files, the longest first (tests/parts.py). There are two more than processors, since tests of
+# real processes often wait.
+WORKERS = --dist loadfile --no-loadscope-reorder --tx $$(($$(getconf _NPROCESSORS_ONLN) + 2))\*popen
+PART = long
+
+# Tests run as users have Quorate: on the compiled wheel. More workers run on the sources what the wheel cannot.
+ifneq ($(shell command -v "$${CC:-cc}"),)
+TESTED := $(FAST)/.installed
+RUN_TESTS = $(FAST)/bin/python -P tests/compiled.py $(WORKERS) --tx popen//python=$(BIN)/python
+else
+TESTED := install-dev
+RUN_TESTS = echo 'make: no C compiler, so the tests run on the sources alone; install gcc to test the wheel, too'; \
+	$(BIN)/python -m pytest $(WORKERS)
+endif
 
 help:
-	@sed -n '3,12s/^# \{0,1\}//p' Makefile
+	@sed -n '3,/^$$/s/^# \{0,1\}//p' Makefile
 
 dev: install
 	@$(BIN)/quorate dev $(or $(ARGS),--groups 16)
 
 tell-time:
-	@echo 'make: all tests take 15 to 30 minutes on two processors; ARGS="tests/unit" runs a part'
+	@echo 'make: on two processors, installing and compiling take about 4 minutes, and the tests at most 8'
 
 # `install-test` prepares `test`, and may run with --jobs.
-# Without ARGS, everything runs as users have it: on the compiled wheel. Only what the wheel cannot run is left to the
-# sources.
 ifdef ARGS
 install-test: install-dev
 test: install-dev
 	$(BIN)/python -m pytest $(ARGS)
-else ifneq ($(shell command -v "$${CC:-cc}"),)
-install-test: $(FAST)/.installed
-test: tell-time test-fast
-	$(BIN)/python -m pytest -m interpreted $(SIDE_BY_SIDE) \
-		$$(grep --recursive --files-with-matches --include="test_*.py" "mark\.interpreted" tests | sort)
 else
-install-test: install-dev
-test: tell-time install-dev
-	@echo 'make: no C compiler, so the tests run on the sources alone; install gcc to test the compiled wheel, too'
-	$(BIN)/python -m pytest $(SIDE_BY_SIDE)
+install-test: $(TESTED)
+test: tell-time $(TESTED)
+	$(RUN_TESTS) --part quick
 endif
+
+# With another seed than `make test`, three times as many seeds, and the reason of each skip.
+test-long: export QUORATE_TEST_SEED ?= 1
+test-long: export QUORATE_TEST_TIMES ?= 3
+test-long: $(TESTED)
+	$(RUN_TESTS) -rfEs --part $(PART) $(ARGS)
 
 # For production: `pip install` takes it on any Linux with the same version of Python. With PGO=1 gcc compiles it twice,
 # the second time by a profile of the first.
@@ -84,7 +95,7 @@ fast: $(FAST)/.installed
 	@echo 'use it like .venv: $(FAST)/bin/quorate dev --groups 16'
 
 test-fast: $(FAST)/.installed
-	$(FAST)/bin/python -P tests/compiled.py $(or $(ARGS),$(SIDE_BY_SIDE))
+	$(FAST)/bin/python -P tests/compiled.py $(or $(ARGS),$(WORKERS) --part quick)
 
 lint: install-dev
 	$(BIN)/ruff check .

@@ -5,18 +5,18 @@ from __future__ import annotations
 import gc
 import signal
 from collections.abc import Iterator
-from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
 
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
 
-from tests.helpers.devprocess import ROOT, Run, quorate
-from tests.time_limit import pytest_runtest_protocol as pytest_runtest_protocol
+from tests.helpers.devprocess import Run, quorate
 
 if TYPE_CHECKING:
     from quorate.testing import Node
+
+pytest_plugins = ["tests.parts", "tests.seeding", "tests.time_limit"]
 
 for _number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
     if signal.getsignal(_number) is signal.SIG_IGN:
@@ -25,41 +25,6 @@ for _number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
         signal.signal(_number, lambda *_: None)
 
 gc.set_threshold(20_000)  # With Python's own, collections take up to an eighth of the tests' time.
-
-_LONG: Final = (
-    "compat/test_equal_replicas", "mutations/test_planted_bugs", "cluster/test_growth_run",
-    "cluster/test_kubernetes_controller", "cluster/test_faults_on_processes", "compat/test_upgrade",
-    "cluster/test_kubernetes_pods", "simulation/test_faults", "docs/test_examples",
-    "cluster/test_example_programs", "docs/test_adding_a_primitive", "cluster/test_restored_clusters",
-    "simulation/test_streams_tier", "docs/test_operators_guide", "simulation/test_seed_files",
-    "testing/test_plugin", "compat/test_former_release", "cluster/test_quota_commands",
-    "packaging/test_installed", "blocking/test_processes", "simulation/test_primitives_world",
-    "cluster/test_bench_run", "cluster/test_filled_disks", "cluster/test_access",
-    "cluster/test_lock_contenders", "cluster/test_founding_processes", "cluster/test_switching_to_tls",
-    "docs/test_etcd_page", "cluster/test_etcd_clients", "cluster/test_etcd_answers",
-)  # fmt: skip
-"""The files that take longest, in the order in which they run. Some compute while others wait."""
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    """Lets each worker of a parallel run begin with another file when it imports the tests. The first import
-    compiles a file, which takes most of the time before the first test, and the others find the bytecode."""
-    worker: dict[str, Any] | None = getattr(config, "workerinput", None)
-    if worker is None or any("::" in place for place in config.args):
-        return
-    places = [Path(place).absolute() for place in config.args]
-    found = {file for place in places for file in (place.rglob("test_*.py") if place.is_dir() else [place])}
-    files = sorted(found)
-    first = len(files) * int(worker["workerid"].removeprefix("gw")) // worker["workercount"]
-    config.args = [str(file) for file in (*files[first:], *files[:first])]
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Runs the longest files first, and then the other tests of real processes. `make test` gives each worker
-    the next file when it is done with one, so a long file at the end would keep one processor busy alone."""
-    order = {ROOT / "tests" / f"{name}.py": at for at, name in enumerate(_LONG)}
-    cluster = ROOT / "tests" / "cluster"
-    items.sort(key=lambda item: (order.get(item.path, len(order) + (item.path.parent != cluster)), item.path))
 
 
 def pytest_collection_finish() -> None:

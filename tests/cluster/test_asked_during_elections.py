@@ -37,6 +37,7 @@ async def lead_at_n3(page: Page) -> None:
         await page.answer("/api/move-leader", {"group": number, "node": 3})
 
 
+@pytest.mark.long("faults")
 async def test_the_dashboard_waits_for_new_leaders_and_says_when_there_are_none(cluster: Cluster) -> None:
     page = Page(cluster.port + 5)
     statuses = {}
@@ -65,6 +66,7 @@ async def test_the_dashboard_waits_for_new_leaders_and_says_when_there_are_none(
     assert {statuses["sessions"], statuses[session]} <= {503, 504}
 
 
+@pytest.mark.long("faults")
 async def test_commands_succeed_while_leaders_change_and_after_one_is_lost(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

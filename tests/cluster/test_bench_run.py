@@ -19,7 +19,7 @@ from quorate.testing import Node
 from tests.helpers.devprocess import environment, quorate
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("laboratory")]
 
 NOT_HERE = {"fanout", "recovery"}
 """Workloads that have tests of their own below."""

@@ -11,7 +11,7 @@ from quorate.blocking import connect
 from quorate.testing import Node
 from tests.helpers.devprocess import Run
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 
 
 def test_a_hot_key_and_the_program_that_uses_it_are_named(node: Node, run: Run) -> None:

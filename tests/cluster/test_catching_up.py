@@ -13,7 +13,7 @@ import quorate
 from quorate.testing import Node, cluster
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 ENTRIES = 10_000
 CALLERS = 128
 VALUE = "x" * 1200

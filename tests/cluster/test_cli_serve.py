@@ -55,6 +55,7 @@ def member(
     ]  # fmt: skip
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize(
     ("number", "code"), [(signal.SIGTERM, 0), (signal.SIGHUP, 0), (signal.SIGINT, 130)]
 )
@@ -148,6 +149,7 @@ def refused_of(first: NodeProcess, second: NodeProcess) -> str:
     return refused(second if first.process.poll() is None else first)
 
 
+@pytest.mark.long("scenarios")
 def test_nodes_with_different_cluster_lists_do_not_form_a_cluster(start: Start, tmp_path: Path) -> None:
     port = free_port(5)
     first = start(member(1, tmp_path, port))
@@ -155,6 +157,7 @@ def test_nodes_with_different_cluster_lists_do_not_form_a_cluster(start: Start, 
     assert "--cluster" in refused_of(first, second)
 
 
+@pytest.mark.long("scenarios")
 def test_nodes_with_different_numbers_of_groups_do_not_form_a_cluster(start: Start, tmp_path: Path) -> None:
     port = free_port(5)
     first = start(member(1, tmp_path, port))

@@ -12,7 +12,7 @@ from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 TASKS = 64
-TIMES = 200
+INCREMENTS = 200
 KILLS = 5
 SESSION_SECONDS = 60.0
 
@@ -51,7 +51,7 @@ async def count_while_leaders_die(cluster: Cluster, namespace: str) -> list[Node
     async def count(client: quorate.Client) -> None:
         nonlocal done
         counter = client.counter("visits")
-        for _ in range(TIMES):
+        for _ in range(INCREMENTS):
             await counter.increment()
             done += 1
 
@@ -69,7 +69,7 @@ async def count_while_leaders_die(cluster: Cluster, namespace: str) -> list[Node
             for number, node in enumerate(cluster.nodes):
                 nursery.start_soon(through, node, TASKS // 3 + (number < TASKS % 3))
             for kill in range(1, KILLS + 1):
-                while done < kill * TASKS * TIMES // (KILLS + 1):
+                while done < kill * TASKS * INCREMENTS // (KILLS + 1):
                     await trio.sleep(0.01)
                 while (found := await leader(cluster, watcher, group)) is None or [found] == killed[-1:]:
                     if found is not None:  # The node that was killed last leads again.
@@ -79,7 +79,7 @@ async def count_while_leaders_die(cluster: Cluster, namespace: str) -> list[Node
                 found.kill()
                 killed.append(found)
                 await found.start()
-        assert await watcher.counter("visits").get() == TASKS * TIMES
+        assert await watcher.counter("visits").get() == TASKS * INCREMENTS
     return killed
 
 

@@ -105,6 +105,7 @@ async def test_a_node_with_a_flipped_bit_in_its_log_never_starts_again(cluster: 
     await no_help_for_a_lone_node(cluster, load, "damaged")
 
 
+@pytest.mark.long("faults")
 async def test_a_wiped_node_is_refused_and_the_others_go_on(cluster: Cluster) -> None:
     load, node = Load(), cluster.nodes[2]
 

@@ -15,7 +15,7 @@ from tests.helpers.devprocess import quorate as quorate_command
 from tests.helpers.httpsrelay import relay
 from tests.helpers.nodeprocess import Cluster, a_cluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 EVIL = "<img src=x onerror=document.title='evil'>\u202e" + "long-" * 30
 ENTER, BACKSPACE = "\ue007", "\ue003"
 

@@ -55,6 +55,7 @@ def test_three_nodes_serve_and_an_interrupt_leaves_nothing() -> None:
     assert not directory.exists()
 
 
+@pytest.mark.long("scenarios")
 def test_its_last_line_adds_a_node_which_returns_with_the_others(tmp_path: Path) -> None:
     data = ("--data", str(tmp_path / "data"))
     with Dev(*data, nodes=1, groups=2) as dev:
@@ -82,6 +83,7 @@ def test_its_last_line_adds_a_node_which_returns_with_the_others(tmp_path: Path)
     assert ended.endswith("exited with code 0")
 
 
+@pytest.mark.long("scenarios")
 def test_leaders_are_spread_if_asked() -> None:
     with Dev("--leaders", "spread", nodes=3, groups=6) as dev:
         dev.wait_until_ready()
@@ -90,6 +92,7 @@ def test_leaders_are_spread_if_asked() -> None:
     assert dev.errors == []
 
 
+@pytest.mark.long("faults")
 def test_a_node_that_is_killed_is_reported_and_started_again() -> None:
     with Dev(nodes=3) as dev:
         dev.wait_until_ready()
@@ -126,6 +129,7 @@ def test_a_port_that_is_taken_is_one_line_and_code_1() -> None:
     assert dev.errors == [f"quorate: 127.0.0.1:{port}: {hint}"]
 
 
+@pytest.mark.long("faults")
 def test_dev_restarts_nodes_under_nohup_with_a_full_disk() -> None:
     port = free_port(1)
     command = ["nohup", *COMMAND, "dev", "--nodes", "1", "--groups", "1", "--port", str(port)]

@@ -12,7 +12,7 @@ from quorate.bench.nodes.cluster import NAMES
 from quorate.primitives.errors import QuorateError
 from tests.helpers.nodeprocess import a_cluster
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 MODULE = '''
 import os
 import quorate

@@ -61,6 +61,7 @@ class Writer:
         return [int(line) for line in (first, *said)]
 
 
+@pytest.mark.long("faults")
 async def test_acknowledged_writes_survive_each_kill(tmp_path: Path) -> None:
     said: list[int] = []
     dice = random.Random(f"{SEED} kills")

@@ -242,6 +242,7 @@ def test_each_due_job_of_a_schedule_runs_once_on_one_of_two_machines(
         assert listing.line().endswith(" later")
 
 
+@pytest.mark.long("faults")
 def test_the_outbox_ships_each_order_once_while_nodes_and_programs_are_killed() -> None:
     orders = [f"order {number}" for number in range(300)]
     with quorate.testing.cluster() as cluster, cluster.blocking_client() as client:
@@ -397,6 +398,7 @@ def until(probe: Callable[[], Any], check: Callable[[], None] = lambda: None) ->
     return found
 
 
+@pytest.mark.long("scenarios")
 def test_one_worker_of_a_fastapi_service_is_the_scheduler(
     quorate_url: str, quorate_client: quorate.blocking.Client, tmp_path: Path
 ) -> None:
@@ -418,6 +420,7 @@ def test_one_worker_of_a_fastapi_service_is_the_scheduler(
     assert election.leader() is None
 
 
+@pytest.mark.long("scenarios")
 @pytest.mark.parametrize("options", [("2",), ("4", "--preload")], ids=["each worker loads it", "preloaded"])
 def test_one_request_at_a_time_makes_the_report_of_a_flask_application(
     quorate_url: str, quorate_client: quorate.blocking.Client, tmp_path: Path, options: tuple[str, ...]
@@ -444,6 +447,7 @@ def test_one_request_at_a_time_makes_the_report_of_a_flask_application(
 # --- Forked workers -----------------------------------------------------------------------------------
 
 
+@pytest.mark.long("faults")
 def test_each_file_is_counted_once_though_workers_are_killed_and_interrupted(
     quorate_url: str, quorate_client: quorate.blocking.Client, tmp_path: Path
 ) -> None:

@@ -17,7 +17,7 @@ from quorate.bench.processes.network import CannotRun, Network, a_network
 from quorate.bench.processes.report import Run, page
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 NAMES = ("n1", "n2", "n3")
 FAULTS = ("halves", "kill-minority", "disk-full", "one-way", "loss", "freeze")
 LONGEST = 2.0

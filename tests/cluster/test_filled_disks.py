@@ -24,8 +24,10 @@ from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = [
-    pytest.mark.cluster, pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk"),
-]  # fmt: skip
+    pytest.mark.cluster,
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk"),
+    pytest.mark.long("faults"),
+]
 DISK_MIB = 200
 
 

@@ -20,6 +20,7 @@ from tests.helpers.waiting import GUARD_S, wait_until
 pytestmark = pytest.mark.cluster
 
 
+@pytest.mark.long("faults")
 @pytest.mark.parametrize("seed", range(2))
 def test_nodes_killed_at_any_moment_of_founding_found_one_cluster(tmp_path: Path, seed: int) -> None:
     dice = random.Random(seed)

@@ -15,7 +15,7 @@ from quorate.bench.growth.__main__ import main as growth_main
 from quorate.bench.growth.results import Growth, read
 from tests.helpers.devprocess import free_port
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 SECONDS = 0.3
 """Of each load. On a busy machine, counting begins some milliseconds after the load."""
 

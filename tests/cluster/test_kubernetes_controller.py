@@ -22,7 +22,7 @@ from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
 from tests.helpers.fake_pods import NAMESPACE, Pods, path
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 _NO_TLS = Tls()
 CHART = ROOT / "ops" / "deploy" / "helm" / "quorate-controller"
 

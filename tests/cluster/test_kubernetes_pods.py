@@ -15,7 +15,7 @@ from tests.helpers.fake_kubernetes import FakeKubernetes
 from tests.helpers.fake_pods import Pods, path
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 
 
 @pytest.fixture

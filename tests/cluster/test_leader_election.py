@@ -126,6 +126,7 @@ def print_gaps(what: str, gaps: list[float]) -> None:
     print(f"{what}: {len(gaps)} leaders killed, longest gap {max(gaps):.2f} s, mean {mean:.2f} s")
 
 
+@pytest.mark.long("faults")
 def test_when_the_leading_member_is_killed_another_one_leads(tmp_path: Path) -> None:
     with contest(members(tmp_path)) as running:
         print_gaps("members", killed_time_and_again(running, KILLS))

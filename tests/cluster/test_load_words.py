@@ -16,7 +16,7 @@ import quorate.blocking
 from quorate.testing import cluster
 from tests.helpers.devprocess import ROOT, environment
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 LINES = 20_000
 LOAD_SECONDS = 120.0
 """Time limit of the example on a busy computer."""

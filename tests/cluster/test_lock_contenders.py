@@ -215,6 +215,7 @@ def test_one_holder_at_a_time_with_growing_tokens_and_nobody_stuck_though_holder
         assert len(contenders.killed) == KILLS
 
 
+@pytest.mark.long("faults")
 def test_one_holder_at_a_time_and_nobody_stuck_though_leaders_and_holders_stand_still(
     quorate_cluster: Cluster, quorate_url: str, tmp_path: Path
 ) -> None:

@@ -13,7 +13,7 @@ import quorate
 from quorate.testing import Cluster, cluster
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 GROUPS = 200
 IDLE_SECONDS = 5.0
 GROUP_BYTES_MAX = 512 * 1024

@@ -60,6 +60,7 @@ async def test_what_was_created_is_listed_and_what_was_deleted_is_gone(
             assert await other.lock("guard").try_acquire() is not None
 
 
+@pytest.mark.long("faults")
 async def test_a_deletion_goes_on_when_nodes_are_killed(
     quorate_cluster: Cluster, quorate_client: quorate.Client
 ) -> None:

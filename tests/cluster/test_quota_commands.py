@@ -84,6 +84,7 @@ def test_a_quota_holds_on_all_nodes(url: str, capsys: pytest.CaptureFixture[str]
     assert capsys.readouterr().out.count("\t") == 9
 
 
+@pytest.mark.long("scenarios")
 def test_a_quota_of_bytes_counts_what_all_nodes_lead(
     url: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -120,6 +121,7 @@ def test_a_quota_of_bytes_counts_what_all_nodes_lead(
     assert app.run(["--url", url, "quota", "remove", "shop"]) == 3
 
 
+@pytest.mark.long("faults")
 async def test_waiting_calls_and_watches_at_their_quota_outlive_a_node() -> None:
     with quorate.testing.cluster(nodes=3) as cluster:
         async with (

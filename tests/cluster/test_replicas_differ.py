@@ -25,7 +25,7 @@ from tests.helpers.devprocess import quorate as run_quorate
 from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.monitoring.test_monitoring import ask
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 NAMES = ("n1", "n2", "n3")
 GROUP = GroupId(1)
 OFTEN = EngineSettings(compare_interval_ms=200)

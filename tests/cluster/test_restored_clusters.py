@@ -31,6 +31,7 @@ def run(*words: str, url: str = "") -> None:
     assert done.returncode == 0, done.stderr
 
 
+@pytest.mark.long("faults")
 @pytest.mark.parametrize("way", ["restored", "recovered"])
 def test_a_connected_program_goes_on_with_the_cluster_that_took_over(way: str, tmp_path: Path) -> None:
     port, data = free_port(1), tmp_path / "data"
@@ -92,6 +93,7 @@ def test_a_connected_program_goes_on_with_the_cluster_that_took_over(way: str, t
         nodes[0].end()
 
 
+@pytest.mark.long("faults", but_first=True)
 @pytest.mark.parametrize("way", ["restored", "recovered"])
 def test_revisions_and_positions_that_were_lost_are_refused_with_the_reason(way: str, tmp_path: Path) -> None:
     port, data = free_port(1), tmp_path / "data"

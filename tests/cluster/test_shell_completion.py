@@ -107,6 +107,7 @@ def shell(tmp_path: Path, node: Node) -> Iterator[Callable[[str], Shell]]:
         one.close()
 
 
+@pytest.mark.long("scenarios")
 @pytest.mark.parametrize("name", ["bash", "zsh", "fish"])
 def test_a_shell_completes_and_quotes_every_name(shell: Callable[[str], Shell], run: Run, name: str) -> None:
     for made in (HOSTILE, "app:users"):

@@ -13,7 +13,7 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.nodeprocess import a_cluster
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
 
 
 def test_a_running_cluster_changes_over_to_tls_without_an_outage(tmp_path: Path) -> None:

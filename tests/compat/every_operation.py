@@ -20,11 +20,10 @@ from quorate.primitives.records import Type, encode_answer
 from quorate.primitives.reference import Reference
 from quorate.shards.system.state import LEVEL_MIN
 from tests.compat.any_arguments import Arguments
+from tests.helpers.waiting import GUARD_S
 
 WAIT_S: Final = 0.03
 """How long a call may wait whose reply is deferred."""
-CALL_S: Final = 40
-"""Any other call has its answer by then, also while a node restarts on a busy computer."""
 TYPES: Final = tuple(type_ for type_ in OPERATIONS if type_ > Type.SYSTEM and type_ != MachineMachine.TYPE)
 """Machines of users need their modules on each node."""
 
@@ -94,11 +93,11 @@ class EveryOperation:
 
     async def _try(self, name: str, call: Callable[..., Awaitable[object]], *args: object) -> bool:
         is_known = True
-        with trio.move_on_after(CALL_S) as scope:
+        with trio.move_on_after(GUARD_S) as scope:
             try:
                 await call(*args)
             except QuorateError as error:
                 self.errors[name] = f"{type(error).__name__}: {error}"
                 is_known = not isinstance(error, UpgradeNeeded)
-        assert not scope.cancelled_caught, f"{name} has no answer after {CALL_S} s"
+        assert not scope.cancelled_caught, f"{name} has no answer after {GUARD_S} s"
         return is_known

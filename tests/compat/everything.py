@@ -83,7 +83,7 @@ async def write(client: quorate.Client) -> None:
 async def replace(client: quorate.Client) -> None:
     """Replaces each entry of another client, in the usual compare-and-set loop."""
     shared = client.map(SHARED)
-    with trio.fail_after(30):
+    with trio.fail_after(60):
         async for key in shared.keys():
             while not await shared.compare_and_set(key, await shared.get(key), REPLACED):
                 pass

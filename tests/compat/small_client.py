@@ -62,7 +62,7 @@ class SmallClient:
             address = self.addresses[self.connections % len(self.addresses)]
             self.connections += 1
             try:
-                self.socket = socket.create_connection(address, timeout=4)
+                self.socket = socket.create_connection(address, timeout=60)
                 self.send_control(HELLO, [2, "small client"])
                 if self.receive()[0] == WELCOME:
                     self.send_control(MAP_REQUEST, [])

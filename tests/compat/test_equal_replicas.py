@@ -16,7 +16,7 @@ from tests.compat.test_upgrade import change, upgrade
 from tests.helpers.devprocess import CODE
 from tests.helpers.nodeprocess import Cluster, a_cluster
 
-pytestmark = [pytest.mark.cluster, pytest.mark.interpreted]
+pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
 GROUPS = 3
 
 
@@ -56,7 +56,7 @@ async def use(cluster: Cluster, seed: int) -> EveryOperation:
         return used
 
 
-@pytest.mark.parametrize("release", [RELEASES[0], RELEASES[-1]])
+@pytest.mark.parametrize("release", RELEASES)
 def test_replicas_stay_equal_through_an_upgrade_whatever_is_used(
     tmp_path: Path, releases: list[Path], release: str
 ) -> None:

@@ -23,10 +23,9 @@ from tests.compat.small_client import COUNTER_TYPE, MAP_TYPE, SmallClient
 from tests.helpers.devprocess import CODE, ROOT, environment, free_port, quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.nodeprocess import Cluster, a_cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.interpreted]
-"""The former release starts beside an editable installation only."""
+pytestmark = [pytest.mark.cluster, pytest.mark.long("releases")]
 PROGRAM = ROOT / "tests" / "compat" / "everything.py"
 
 
@@ -34,7 +33,7 @@ def use_every_handle(what: str, url: str, code: Path) -> None:
     """Runs ``everything.py`` with the packages in ``code``."""
     done = subprocess.run(
         [sys.executable, "-P", str(PROGRAM), what, url], env=environment(PYTHONPATH=str(code)),
-        capture_output=True, text=True, timeout=60, check=False,
+        capture_output=True, text=True, timeout=GUARD_S, check=False,
     )  # fmt: skip
     assert (done.returncode, done.stderr) == (0, "")
 
@@ -84,7 +83,7 @@ def test_a_node_serves_clients_of_etcd_once_its_cluster_is_upgraded(tmp_path: Pa
     node = NodeProcess([*common, "--etcd", address], tmp_path / "errors")
     try:
         node.wait_until_ready()
-        with EtcdClient(address, 60) as client:
+        with EtcdClient(address, GUARD_S) as client:
             with pytest.raises(Refused, match="run `quorate cluster upgrade`"):
                 client.ask("Put", key=b"k", value=b"v")
             done = quorate("cluster", "upgrade", url=url)

@@ -25,8 +25,8 @@ TYPES = [type_ for type_ in OPERATIONS if type_ > Type.SYSTEM and type_ != Machi
 """Machines of users need their modules on each node."""
 
 
-@pytest.mark.interpreted
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.long("releases", but_first=True)
+@pytest.mark.parametrize("release", RELEASES[::-1])
 def test_entries_of_an_earlier_release_do_what_they_did_there(releases: list[Path], release: str) -> None:
     level, code = LEVELS[release], releases[RELEASES.index(release)]
     for seed in range(2):

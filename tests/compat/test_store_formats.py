@@ -17,7 +17,9 @@ from tests.compat import (
 )
 from tests.compat.everything import WRITTEN, read
 from tests.helpers.archives import unpack
+from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.cluster
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 
 
@@ -26,7 +28,7 @@ async def test_a_store_of_each_format_opens_with_every_value_and_all_that_is_hel
     tmp_path: Path, number: int
 ) -> None:
     unpack(FIXTURES / f"store_format_{number}.tar.xz", tmp_path)
-    with trio.fail_after(30):
+    with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             assert await read(client) == WRITTEN
             other_order = {"a": {}, "b": [1, {"a": []}]}
@@ -48,7 +50,7 @@ async def test_a_store_of_each_format_opens_with_every_value_and_all_that_is_hel
 
 async def test_a_store_of_level_3_opens_with_all_types_that_it_added(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_3.tar.xz", tmp_path)
-    with trio.fail_after(30):
+    with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data", machines=types_of_level_3.MACHINES) as client:
             assert await types_of_level_3.read(client) == types_of_level_3.WRITTEN
             assert await client.id_generator("ids").next() > 1000, "a block is never given twice"
@@ -56,14 +58,14 @@ async def test_a_store_of_level_3_opens_with_all_types_that_it_added(tmp_path: P
 
 async def test_a_store_of_level_4_opens_with_users_roles_tokens_and_quotas(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_4.tar.xz", tmp_path)
-    with trio.fail_after(30):
+    with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             assert await rights_of_level_4.read(client) == rights_of_level_4.WRITTEN
 
 
 async def test_a_store_of_level_5_opens_with_what_deleted_primitives_left(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_5.tar.xz", tmp_path)
-    with trio.fail_after(30):
+    with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_5.check(client)
             assert (await client.admin("cluster"))["level"] >= 5
@@ -71,13 +73,13 @@ async def test_a_store_of_level_5_opens_with_what_deleted_primitives_left(tmp_pa
 
 async def test_a_store_of_level_6_opens_with_all_revisions_of_etcds_clients(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_6.tar.xz", tmp_path)
-    with trio.fail_after(30):
+    with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_6.check(client)
 
 
 async def test_a_store_of_level_7_opens_with_limits_members_and_transactions(tmp_path: Path) -> None:
     unpack(FIXTURES / "store_level_7.tar.xz", tmp_path)
-    with trio.fail_after(30):
+    with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_7.check(client)

@@ -14,11 +14,13 @@ from quorate.bench.nodes.cluster import NAMES
 from quorate.bench.nodes.process import NodeProcess
 from quorate.primitives.errors import QuorateError, UpgradeNeeded
 from quorate.shards.system.state import LEVEL, LEVEL_MIN
+from tests.compat.former import LEVELS
 from tests.compat.test_former_release import use_every_handle
 from tests.helpers.devprocess import CODE, quorate
 from tests.helpers.nodeprocess import Cluster, a_cluster, refused
+from tests.helpers.waiting import GUARD_S, wait_until
 
-pytestmark = [pytest.mark.cluster, pytest.mark.interpreted]
+pytestmark = pytest.mark.cluster
 
 
 class Counting:
@@ -35,11 +37,17 @@ class Counting:
             with blocking.connect(self._url) as client:
                 counter = client.counter("checked")
                 while not self._ends.wait(0.005):
+                    found = counter.increment(timeout=GUARD_S)
                     self.count += 1
-                    found = counter.increment(timeout=30)
                     assert found == self.count, f"{found} after {self.count} calls"
         except (QuorateError, AssertionError, TimeoutError) as error:
             self.error = error
+
+    def wait_for_more(self) -> None:
+        """Returns when a call has succeeded that began after this one."""
+        before = self.count
+        wait_until(lambda: self.error is not None or self.count >= before + 2)
+        assert self.error is None
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -50,6 +58,7 @@ class Counting:
         finally:
             self._ends.set()
             thread.join()
+        assert self.error is None
 
 
 def change(cluster: Cluster, name: str, code: Path) -> None:
@@ -64,26 +73,53 @@ def upgrade(cluster: Cluster) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
+def change_under_load(cluster: Cluster, counting: Counting, *changes: tuple[str, Path]) -> None:
+    """Changes nodes one after the other. The load makes progress before and after each change."""
+    counting.wait_for_more()
+    for name, code in changes:
+        change(cluster, name, code)
+        counting.wait_for_more()
+
+
+def test_a_cluster_of_the_last_release_is_upgraded_node_by_node_under_load(
+    tmp_path: Path, releases: list[Path]
+) -> None:
+    last = releases[-1]
+    with a_cluster(tmp_path, groups=2) as cluster:
+        cluster.start(*NAMES, code=last)
+        cluster.wait_until_ready(*NAMES)
+        use_every_handle("write", cluster.url("n1"), last)
+        counting = Counting(cluster.url())
+        with counting.running():
+            change_under_load(cluster, counting, *((name, CODE) for name in NAMES))
+            assert upgrade(cluster) == (0, f"level {LEVEL}\n")
+            counting.wait_for_more()
+        use_every_handle("read", cluster.url("n2"), last)
+        status = cluster.status("--hashes", name="n3")
+        assert status["hashes_missing"] == []
+        assert len({(replica["group"], replica["hash"]) for replica in status["hashes"]}) == 3
+
+
+@pytest.mark.long("releases")
 def test_a_cluster_is_upgraded_under_load_and_can_go_back_until_its_level_is_raised(
     tmp_path: Path, releases: list[Path]
 ) -> None:
-    first, last = releases[0], releases[-1]
+    older = [code for code, level in zip(releases, LEVELS.values(), strict=True) if level < LEVEL]
+    first, last = older[0], older[-1]
     with a_cluster(tmp_path, groups=2) as cluster:
         cluster.start(*NAMES, code=first)
         cluster.wait_until_ready(*NAMES)
         use_every_handle("write", cluster.url("n1"), first)
         counting = Counting(cluster.url())
         with counting.running():
-            change(cluster, "n1", CODE)
-            change(cluster, "n2", CODE)
-            change(cluster, "n2", last)  # back
-            change(cluster, "n3", CODE)
+            back = ("n2", last)
+            change_under_load(cluster, counting, ("n1", CODE), ("n2", CODE), back, ("n3", CODE))
             code, text = upgrade(cluster)
             refusals = ("n2 runs a release that does not know", "a node runs an older release")  # n2's own
             assert code == 1, text
             assert any(one in text for one in refusals), text
             assert cluster.status(name="n1")["level"] == LEVEL_MIN
-            change(cluster, "n2", CODE)
+            change_under_load(cluster, counting, ("n2", CODE))
             with blocking.connect(cluster.url()) as client:
                 semaphore = client.semaphore("later", permits=1)
                 with pytest.raises(UpgradeNeeded, match="quorate cluster upgrade"):
@@ -91,15 +127,14 @@ def test_a_cluster_is_upgraded_under_load_and_can_go_back_until_its_level_is_rai
                 with pytest.raises(UpgradeNeeded, match="quorate cluster upgrade"):
                     client.etcd().put("a", "")
                 assert upgrade(cluster) == (0, f"level {LEVEL}\n")
-                semaphore.acquire(timeout=30)
-                assert client.etcd().put("a", "", timeout=30) == 2
-        assert counting.error is None
-        assert counting.count > 10
+                semaphore.acquire(timeout=GUARD_S)
+                assert client.etcd().put("a", "", timeout=GUARD_S) == 2
+            counting.wait_for_more()
         use_every_handle("read", cluster.url("n2"), first)
         assert cluster.status("--hashes", name="n3")["hashes_missing"] == []
 
         assert cluster.nodes.pop("n3").end() == 0
-        for release in releases:
+        for release in older:
             cluster.start("n3", code=release)
             reason = refused(cluster.nodes.pop("n3"))
             assert "format" in reason or f"level {LEVEL}" in reason

@@ -13,6 +13,7 @@ import pytest
 
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.long("scenarios")
 ROOT = Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "docs" / "adding-a-primitive.md").read_text(encoding="utf-8")
 BLOCK = re.compile(

@@ -23,6 +23,7 @@ BLOCKS = re.compile(r"<!-- runnable with ([\w -]+) -->\n```console\n(.*?)^```$",
 NODES = 3
 LIMIT_S = 900
 """For all commands: Go compiles etcd's client, if it has not done so before on this computer."""
+QUICK_PROGRAMS = ("curl", "etcdctl")
 GO_MODULE = "go.etcd.io/etcd/client/v3"
 
 
@@ -59,7 +60,10 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
 
 
 @pytest.mark.parametrize(("programs", "block"), [
-    pytest.param(found[1], found[2], id=f"{PAGE.count(chr(10), 0, found.start()) + 2}:{found[1]}")
+    pytest.param(
+        found[1], found[2], id=f"{PAGE.count(chr(10), 0, found.start()) + 2}:{found[1]}",
+        marks=() if found[1] in QUICK_PROGRAMS else pytest.mark.long("scenarios"),
+    )
     for found in BLOCKS.finditer(PAGE)
 ])  # fmt: skip
 def test_the_commands_do_what_the_page_shows(reader: Reader, programs: str, block: str) -> None:

@@ -66,6 +66,7 @@ def test_its_second_version_goes_on_with_what_the_first_has_reserved(tmp_path: P
             seats.call("reserve", "b3", "ann")""")
 
 
+@pytest.mark.long("scenarios")
 def test_it_runs_in_a_cluster_and_is_upgraded_while_it_serves(tmp_path: Path) -> None:
     module = tmp_path / "seats.py"
     module.write_text(FILES[0][1])

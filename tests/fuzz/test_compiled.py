@@ -17,6 +17,7 @@ from tests.helpers.chance import TIMES
 _ROOT: Final = Path(__file__).parents[2]
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.skipif(not IS_COMPILED, reason="the core is not compiled here")
 @pytest.mark.parametrize("seed", range(4 * TIMES))
 def test_replicas_of_both_releases_give_the_same_answers_and_state(seed: int) -> None:

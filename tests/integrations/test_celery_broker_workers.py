@@ -99,6 +99,7 @@ def results(sent: list[Any]) -> list[Any]:
     return [result.get(timeout=GUARD_S) for result in sent]
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
 def test_each_pool_runs_tasks_obeys_commands_and_ends_with_all_acknowledged(
     app: Any, start: Start, pool: str, quorate_client: quorate.blocking.Client, quorate_url: str,
@@ -123,6 +124,7 @@ def test_each_pool_runs_tasks_obeys_commands_and_ends_with_all_acknowledged(
     assert f"transport:   {quorate_url}" in capfd.readouterr().out
 
 
+@pytest.mark.long("scenarios")
 def test_a_worker_looks_for_its_neighbors_and_a_monitor_gets_its_events(
     app: Any, start: Start, capfd: pytest.CaptureFixture[str]
 ) -> None:
@@ -160,6 +162,7 @@ def test_the_tasks_of_a_killed_worker_run_elsewhere_while_a_node_is_down(
     assert queue.stats().completed == 12
 
 
+@pytest.mark.long("faults")
 def test_a_worker_that_loses_its_session_gets_its_tasks_again(
     app: Any, start: Start, quorate_client: quorate.blocking.Client
 ) -> None:

@@ -89,11 +89,13 @@ def test_a_caller_gets_progress_groups_and_the_failure_of_a_large_result(app: An
             app.AsyncResult(body.id).get(LONG)
 
 
+@pytest.mark.long("faults")
 def test_a_chord_ends_although_a_pool_process_dies_at_the_last_step(app: Any, quorate_url: str) -> None:
     with worker(quorate_url, "prefork"):
         run_deadly_chord(app, quorate_url)
 
 
+@pytest.mark.long("faults")
 @pytest.mark.parametrize("settings", [[], ["worker_deduplicate_successful_tasks"]], ids=["rerun", "skipped"])
 def test_a_chord_ends_although_a_worker_dies_at_the_last_step(
     app: Any, quorate_url: str, settings: list[str]

@@ -24,6 +24,7 @@ def test_a_moving_slot_has_one_owner_and_keeps_every_write(bounds: Bounds) -> No
     _without_fault(slot_move.initial(slot_move.Rules(), bounds))
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("rule", slot_move.Rules._fields)
 def test_each_rule_of_slot_moves_is_needed(rule: str) -> None:
     bounds = Bounds(1, 0, 1, 2, 1) if rule == "thaw_names_attempt" else Bounds(2, 1, 1, 1, 1)
@@ -34,6 +35,7 @@ def test_a_client_never_believes_in_a_lock_that_was_released_during_moves() -> N
     _without_fault(moved_lease.initial(moved_lease.Rules(), 2, 4))
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("rule", moved_lease.Rules._fields)
 def test_each_rule_of_leases_in_moved_slots_is_needed(rule: str) -> None:
     assert explore(moved_lease.initial(moved_lease.Rules(**{rule: False}), 2, 4)).fault
@@ -47,6 +49,7 @@ def test_a_group_that_replaces_voters_loses_nothing_and_finds_a_leader(voters: t
     _without_fault(membership.initial(membership.Rules(), *voters, terms=2, entries=5))
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("rule", membership.Rules._fields)
 def test_each_rule_of_membership_is_needed(rule: str) -> None:
     voters = ({0, 1}, {2, 3}) if rule == "joint" else ({0}, {1})

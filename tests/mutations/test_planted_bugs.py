@@ -137,6 +137,7 @@ def noticed() -> dict[str, str]:
     return dict(line.split() for line in done.stdout.splitlines())  # type: ignore[misc]  # two words each
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("name", QUICK)
 def test_a_planted_bug_that_is_quickly_noticed_is_noticed(name: str, noticed: dict[str, str]) -> None:
     assert noticed[name] == "1"

@@ -191,6 +191,7 @@ def test_a_cluster_a_client_and_the_command_line_run_beside_modules_of_the_same_
     assert version["core"] == ("compiled" if IS_COMPILED else "interpreted")
 
 
+@pytest.mark.long("laboratory")
 def test_what_users_get_of_the_laboratory_needs_nothing_else_of_it(installed: Path, project: Path) -> None:
     quorate = installed / "quorate"
     short = ("--seed", "5", "--workloads", "counter", "--faults", "none", "--fault-ms", "500")
@@ -199,6 +200,7 @@ def test_what_users_get_of_the_laboratory_needs_nothing_else_of_it(installed: Pa
     assert "usage" in call(installed / "python", "-m", "quorate.bench.runs.loader", "--help", cwd=project)
 
 
+@pytest.mark.long("scenarios")
 def test_a_program_passes_strict_type_checks_against_the_installed_package(
     installed: Path, project: Path
 ) -> None:

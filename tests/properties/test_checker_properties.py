@@ -312,6 +312,7 @@ def _end(call: Call, made: Object, random: Random, line: int, with_places: bool)
             call.position = made.revision
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("name", DRAWN)
 @given(seed=st.integers(0, 1 << 40), length=st.integers(2, 9))
 @settings(max_examples=150, deadline=None)

@@ -62,32 +62,38 @@ def noticed_by_some_seed(seeds: int = 60) -> str:
 CarryOut = Callable[..., None]
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_promises_that_do_not_wait_for_the_sync_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "promises-before-sync")
     assert "its disk" in noticed_by_some_seed()
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_vote_that_is_never_written_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "vote-not-persisted")
     assert "vote" in noticed_by_some_seed()
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_lost_replication_is_noticed_after_healing(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "entries-never-arrive")
     assert "no progress" in noticed_by_some_seed()
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_difference_in_applying_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "one-host-applies-differently")
     assert "differ in their state" in noticed_by_some_seed()
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_reads_without_a_round_of_their_own_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "readindex-without-a-quorum")
     assert "a read is served" in noticed_by_some_seed(200)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_leader_that_counts_itself_unsynced_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "leader-counts-itself-unsynced")
     assert "disks keep it" in noticed_by_some_seed()

@@ -13,6 +13,7 @@ from quorate.shards.system.state import NodeState
 FAULTS = ("crash", "isolate", "weather", "transfer_storm", "client")
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(2))
 def test_clusters_hold_while_nodes_come_and_go(seed: int) -> None:
     changes = ("join", "leave", "lose")
@@ -20,6 +21,7 @@ def test_clusters_hold_while_nodes_come_and_go(seed: int) -> None:
     assert outcome.violation is None
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(2))
 def test_clusters_hold_while_slots_move(seed: int) -> None:
     changes = ("move", "new_group", "merge")

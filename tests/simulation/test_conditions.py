@@ -21,6 +21,7 @@ DEPOSED = Setting(
 )  # fmt: skip
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("name", ["conditions", "bounded"])
 def test_conditional_writes_are_linearizable_under_every_fault(name: str) -> None:
     judged = valid = 0
@@ -50,6 +51,7 @@ def noticed(setting: Setting, first: int, count: int) -> str:
     return first_violation(lambda seed: judge(seed, setting), range(first, first + count))
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 @pytest.mark.parametrize("bug", [
     "condition-not-looked-at", "absence-not-looked-at", "previous-is-the-new-one",
@@ -60,18 +62,21 @@ def test_planted_conditions_that_do_not_hold_are_noticed(bug: str, monkeypatch: 
     assert "fits nowhere" in noticed(replace(ALONE, workloads=("conditions",)), 0, 10)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_a_planted_queue_over_its_capacity_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "queue-over-its-bound")
     assert "over its capacity" in noticed(replace(ALONE, workloads=("bounded",)), 0, 4)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_a_planted_queue_that_is_full_for_good_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "queue-full-for-good")
     assert "is refused, but the queue holds" in noticed(replace(ALONE, workloads=("bounded",)), 0, 10)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_reads_without_a_quorum_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "readindex-without-a-quorum")

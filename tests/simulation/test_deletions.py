@@ -17,6 +17,7 @@ MANY = Setting(
 """Enough callers and groups that one reads a partition between two steps of its deletion."""
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("setting", [NAMES, TOKENS], ids=["names", "tokens"])
 def test_every_seed_holds_and_deletes(setting: Setting) -> None:
     deleted = 0
@@ -34,6 +35,7 @@ def noticed(setting: Setting = NAMES, first: int = 0, count: int = 30) -> str:
     return first_violation(lambda seed: run_seed(seed, setting), range(first, first + count))
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_names_that_are_free_before_all_partitions_are_deleted_are_noticed(
     monkeypatch: pytest.MonkeyPatch,
@@ -42,18 +44,21 @@ def test_planted_names_that_are_free_before_all_partitions_are_deleted_are_notic
     assert "which had been deleted" in noticed(MANY, first=11)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_tokens_that_fall_after_a_deletion_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "namesake-begins-below")
     assert "has an earlier position" in noticed(TOKENS)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_partitions_that_stay_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "partition-stays")
     assert "which had been deleted" in noticed()
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_deletions_that_are_never_resumed_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "deletion-nobody-takes-up")

@@ -45,6 +45,7 @@ def test_sessions_that_a_former_leaders_last_entries_registered_expire_too() -> 
     run_seed(file.number, file.setting, plan=file.plan)
 
 
+@pytest.mark.long("seeds")
 def test_a_long_queue_of_candidates_is_given_time() -> None:
     """Hundreds of callers lead for up to three seconds each. Together they need about a minute, more than the
     time limit of one call."""
@@ -77,6 +78,7 @@ COUNTER = Setting(workloads=("counter",), groups=1, fault_ms=6000)
 LOCK = Setting(workloads=("lock",), groups=1, fault_ms=6000)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_retries_that_take_effect_again_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "duplicate-table-dropped")
@@ -84,24 +86,28 @@ def test_planted_retries_that_take_effect_again_are_noticed(monkeypatch: pytest.
     assert "count is" in said or "differ in their state" in said
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_expiry_before_the_lease_ends_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "expiry-before-the-lease-ends")
     assert "is granted while" in noticed(replace(LOCK, faults=("client", "isolate", "split")), first=18)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_promises_before_the_sync_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "rounds-not-awaited")
     assert "disk" in noticed(COUNTER)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_difference_between_replicas_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "replicas-differ")
     assert "differ in their state" in noticed(COUNTER)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_end_of_a_session_that_wakes_no_waiter_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "session-end-wakes-nobody")
     assert "no progress" in noticed(replace(LOCK, faults=("client",)))

@@ -27,6 +27,7 @@ PLAIN = Setting(workloads=("counter", "register"), groups=1, fault_ms=4000)
 SNAPSHOTS = ("snapshot_staged", "snapshot_installed")
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("kind", sorted(KINDS))
 def test_each_kind_of_fault_alone_loses_nothing(kind: str) -> None:
     number = sorted(KINDS).index(kind)
@@ -39,6 +40,7 @@ def test_each_kind_of_fault_alone_loses_nothing(kind: str) -> None:
     assert world.calls > 5
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("point", sorted(set(POINTS) - set(SNAPSHOTS)))
 def test_a_death_at_any_failpoint_loses_nothing(point: str) -> None:
     plan = tuple(
@@ -82,6 +84,7 @@ def test_a_clogged_link_loses_nothing_and_breaks_no_connection() -> None:
     assert sum(" hears n" in line and line.split()[0] == now for line in lines[ended:]) > 10
 
 
+@pytest.mark.long("laboratory")
 def test_faults_follow_from_their_plan_alone() -> None:
     for seed in range(TIMES):
         drawn = run_seed(seed, PLAIN)
@@ -117,6 +120,7 @@ def test_drawn_seeds_hold() -> None:
         assert outcome.violation is None, repeat_command(number, outcome.setting)
 
 
+@pytest.mark.long("laboratory")
 def test_runs_are_the_same_in_one_process_and_in_several() -> None:
     numbers = range(8, 10)
     alone = {one.number: one.digest for one in play_many(numbers, Setting.draw)}
@@ -125,6 +129,7 @@ def test_runs_are_the_same_in_one_process_and_in_several() -> None:
     assert len(set(alone.values())) == len(numbers)
 
 
+@pytest.mark.long("laboratory")
 def test_same_seeds_give_the_same_traces_twice_and_on_two_hash_seeds() -> None:
     summaries = {
         subprocess.run(
@@ -142,6 +147,7 @@ def _file(number: int) -> str:
     return SeedFile(product_version(), number, outcome.setting, outcome.plan, outcome.digest).encode()
 
 
+@pytest.mark.long("planted-bugs")
 def test_the_checker_notices_a_planted_outdated_read_that_no_workload_checks(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -163,6 +163,7 @@ def test_a_former_leader_confirms_no_lease_beyond_its_expiry(number: int) -> Non
     assert holders(number) == 1
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 @pytest.mark.parametrize("number", range(SEEDS))
 def test_planted_lease_confirmation_by_a_former_leader_is_noticed(
@@ -177,6 +178,7 @@ def test_a_former_leader_serves_no_outdated_read(number: int) -> None:
     assert counts(number) == (2, 2)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 @pytest.mark.parametrize("number", range(SEEDS))
 def test_planted_reads_without_a_quorum_round_are_noticed(

@@ -19,6 +19,7 @@ def test_clusters_hold_while_they_get_a_new_release() -> None:
         assert outcome.violation is None
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 @pytest.mark.parametrize(
     ("name", "first"),

@@ -84,6 +84,7 @@ def noticed(name: str, first: int = 0, count: int = 12, setting: Setting = ALONE
     return first_violation(lambda seed: run_seed(seed, replace(setting, workloads=(name,))), seeds)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_a_planted_element_that_is_delivered_and_kept_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "element-delivered-and-kept")
@@ -105,23 +106,27 @@ def test_cancelled_takes_lose_no_element() -> None:
     assert missing(TIMES) == 0
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_cancelled_takes_that_keep_their_element_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "element-not-put-back")
     assert missing(1) > 0
 
 
+@pytest.mark.long("planted-bugs")
 def test_a_planted_leader_that_outlives_its_session_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "leader-outlives-its-session")
     assert noticed("election", first=3)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_additions_reported_as_no_change_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "addition-nobody-is-told-of")
     assert "contains(" in noticed("set")
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_entries_that_outlive_their_sessions_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "entries-outlive-their-sessions")

@@ -20,6 +20,7 @@ READS = Setting(workloads=("reads",), callers=3)
 WATCH = Setting(workloads=("watch",))
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize(
     ("setting", "seeds"), [(READS, 2), (WATCH, 2), (replace(WATCH, nodes=5, groups=3, fault_ms=5000), 1)]
 )
@@ -34,6 +35,7 @@ def test_every_seed_holds(setting: Setting, seeds: int) -> None:
     assert checked > 50 * seeds * TIMES
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_clocks_that_stop_while_their_machine_sleeps_are_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -56,23 +58,27 @@ def noticed(setting: Setting, first: int = 0, count: int = 30) -> str:
     return first_violation(lambda seed: run_seed(seed, setting), range(first, first + count))
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_reads_older_than_the_client_has_seen_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "read-forgets-what-was-seen")
     assert "had seen" in noticed(READS)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_stale_reads_without_a_proof_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "stale-read-without-a-proof")
     assert "but must have at least" in noticed(READS, first=12)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_duplicate_events_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "events-come-again")
     assert "after revision" in noticed(WATCH)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_streams_that_resume_too_late_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "watch-resumes-too-late")

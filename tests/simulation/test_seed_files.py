@@ -37,6 +37,7 @@ def failing_seed() -> int:
     pytest.fail("no seed noticed")
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.usefixtures("deaf_locks")
 def test_a_planted_bug_is_shrunk_to_the_faults_that_it_needs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
@@ -199,6 +200,7 @@ def test_many_seeds_end_with_a_summary(capsys: pytest.CaptureFixture[str]) -> No
     assert {name for what, name in found if what == "fault"} <= {"crash", "split"}
 
 
+@pytest.mark.long("laboratory")
 @pytest.mark.usefixtures("deaf_locks")
 def test_each_failed_seed_is_reported_with_the_command_that_repeats_it(
     capsys: pytest.CaptureFixture[str],
@@ -223,6 +225,7 @@ main.main()
 """The command line, with more news of its progress."""
 
 
+@pytest.mark.long("laboratory")
 @pytest.mark.parametrize("jobs", ["1", "2"])
 def test_an_interrupted_run_prints_its_summary(jobs: str) -> None:
     command = [sys.executable, "-P", "-c", IMPATIENT, "simulate", "--seeds", "5000", "--jobs", jobs]

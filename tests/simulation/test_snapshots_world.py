@@ -20,12 +20,14 @@ def test_replicas_that_were_away_are_brought_up_to_date_by_snapshots() -> None:
     assert installed > 0
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_snapshot_that_lacks_a_row_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "snapshot-lacks-a-row")
     assert "differ in their state" in noticed(AWAY, first=500)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_cut_of_entries_whose_effects_are_not_written_is_noticed(
     monkeypatch: pytest.MonkeyPatch,
@@ -34,6 +36,7 @@ def test_planted_cut_of_entries_whose_effects_are_not_written_is_noticed(
     assert "which is not applied" in noticed(AWAY, first=500)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_log_that_conflicts_with_a_snapshot_is_noticed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -41,6 +44,7 @@ def test_planted_log_that_conflicts_with_a_snapshot_is_noticed(
     assert "is cut behind" in noticed(AWAY, first=500)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_epoch_that_is_used_again_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "epoch-used-again")

@@ -69,6 +69,7 @@ def test_read_requests_of_different_boots_have_different_numbers() -> None:
     assert len(set(asked)) == len(asked)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_ages_that_count_from_the_arrival_of_the_proof_are_noticed(
     monkeypatch: pytest.MonkeyPatch,

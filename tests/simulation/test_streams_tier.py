@@ -41,6 +41,7 @@ def test_every_seed_holds_and_leaves_neither_task_nor_connection() -> None:
     assert calls > 100 * SEEDS
 
 
+@pytest.mark.long("laboratory")
 def test_trace_is_the_same_in_every_process_whatever_the_hashes_of_strings() -> None:
     digests = {
         subprocess.run(
@@ -106,6 +107,7 @@ def noticed(setting: Setting, first: int = 0, count: int = 20) -> str:
 SHORT = Setting(groups=1, fault_ms=3000, heal_ms=20_000)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_loss_of_unsent_bytes_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     write = SocketLink._write
 
@@ -116,22 +118,26 @@ def test_planted_loss_of_unsent_bytes_is_noticed(monkeypatch: pytest.MonkeyPatch
     noticed(SHORT)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_sync_that_does_not_wake_the_engine_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Driver, "synced", lambda self, number: self._engine.sync_done(number))
     assert "are too slow" in noticed(SHORT, first=2)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_client_without_retries_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Pipeline, "rewind", lambda self: None)
     assert "no progress" in noticed(SHORT, first=3)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_cancellation_without_withdrawal_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(SessionCore, "cancel", lambda self, now_ms, call: None)
     noticed(replace(SHORT, workloads=("lock",), faults=("reset",)))
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_dialler_that_dials_once_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     dial = Mux._dial
 
@@ -144,6 +150,7 @@ def test_planted_dialler_that_dials_once_is_noticed(monkeypatch: pytest.MonkeyPa
     assert "no progress" in noticed(SHORT, first=1)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_connection_that_is_never_closed_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     def forgetful(self: SocketLink) -> None:
         self._lose("closed")
@@ -152,12 +159,14 @@ def test_planted_connection_that_is_never_closed_is_noticed(monkeypatch: pytest.
     assert "left open" in noticed(SHORT)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_server_without_keepalives_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("quorate.router.dialing._OPTIONS", ())
     with pytest.raises(InvariantViolation, match="no connection of clients is left"):
         run_seed(1, Setting(groups=1, fault_ms=3000), plan=VANISHING)
 
 
+@pytest.mark.long("planted-bugs")
 def test_planted_ignored_silence_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(PeerLink, "beat", lambda self, silent_beats_max: None)
     assert "no progress" in noticed(replace(SHORT, faults=("silence",)))

@@ -70,6 +70,7 @@ def test_transactions_are_linearizable_across_leaders_moves_snapshots_and_repeti
     pytest.fail(f"the runs lack one of {WANTED}: {counts}")
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 @pytest.mark.parametrize(("bug", "said"), [
     ("failed-transaction-not-undone", "fits nowhere"), ("failed-transaction-sends-events", "a watch got"),

@@ -32,18 +32,21 @@ def noticed() -> None:
             run_seed(seed, SETTING)
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_resumption_after_the_next_event_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "watch-resumed-off-by-one")
     noticed()
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_event_lost_on_the_way_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "event-lost-on-the-way")
     noticed()
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 def test_planted_watermarks_ahead_of_their_events_are_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, "marks-ahead-of-their-events")

@@ -82,6 +82,7 @@ def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
     assert "7 passed" in run(tmp_path)
 
 
+@pytest.mark.long("scenarios")
 def test_workers_have_clusters_of_their_own_and_auto_mode_needs_no_marks(tmp_path: Path) -> None:
     for number in range(2):
         (tmp_path / f"test_{number}.py").write_text(asynchronous(""))

@@ -11,8 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.compiled import IS_COMPILED
-
 ROOT = Path(__file__).parents[2]
 
 _TRANSLATE = """
@@ -39,7 +37,7 @@ def test_the_core_is_among_what_is_compiled_and_what_has_tasks_is_not() -> None:
         assert f"quorate/{path}" not in modules
 
 
-@pytest.mark.skipif(IS_COMPILED, reason="the build of the tested wheel has shown it")
+@pytest.mark.long("laboratory")
 def test_mypyc_takes_all_of_it_and_lets_machines_be_written_outside(tmp_path: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-c", _TRANSLATE, str(tmp_path), *_modules()],

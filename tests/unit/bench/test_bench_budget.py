@@ -13,6 +13,7 @@ from quorate.bench.budget.results import CLIENT, LEADER, OTHER, Account, Budget,
 from quorate.bench.runs.sampling import ThreadTimes, threads
 from tests.helpers.bench_runs import MACHINE
 
+pytestmark = pytest.mark.long("laboratory")
 ROOT = Path(__file__).resolve().parents[3]
 COMPILED = ("shards/engine/engine", "shards/peers/queue", "primitives/queue_machine", "raftgroup/log")
 

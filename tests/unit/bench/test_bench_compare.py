@@ -16,6 +16,7 @@ from quorate.bench.runs.results import Load, Measurement, Run, Shape, SubjectInf
 from quorate.ops import app
 from tests.helpers.bench_runs import MACHINE, measurement, run
 
+pytestmark = pytest.mark.long("laboratory")
 Ran = Callable[..., tuple[int, str, str]]
 WRITE = Shape(workload="write", callers=64)
 

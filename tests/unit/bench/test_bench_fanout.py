@@ -15,6 +15,8 @@ from hypothesis import strategies as st
 from quorate.bench.runs.fanout import WATCHERS, Board, allow_files
 from quorate.bench.runs.recording import LoadFailed
 
+pytestmark = pytest.mark.long("laboratory")
+
 
 @given(st.integers(1, 5), st.lists(st.tuples(st.integers(0, 4), st.integers(1, 4)), max_size=40))
 def test_an_event_has_arrived_when_the_last_watcher_has_received_it(

@@ -33,6 +33,7 @@ from quorate.bench.programs.reports import Section, page
 from quorate.bench.runs.results import Shape
 from tests.helpers.bench_runs import MACHINE, measurement, svg
 
+pytestmark = pytest.mark.long("laboratory")
 BEGAN = datetime(2026, 3, 1, 12, 0, 0).timestamp()
 
 

@@ -10,6 +10,8 @@ import pytest
 
 from quorate.bench.runs.results import keep
 
+pytestmark = pytest.mark.long("laboratory")
+
 
 def test_a_file_behind_a_link_is_created_and_replaced(tmp_path: Path) -> None:
     keep(tmp_path / "kept", b"one")

@@ -14,6 +14,7 @@ from quorate.bench.runs.recording import LoadFailed, Seen
 from quorate.primitives.errors import Unavailable
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.long("laboratory")
 RATE = 200.0
 
 

@@ -6,6 +6,8 @@ import pytest
 
 from quorate.bench.micro.__main__ import STEPS, microseconds
 
+pytestmark = pytest.mark.long("laboratory")
+
 
 @pytest.mark.parametrize("step", STEPS)
 def test_every_step_runs_and_has_a_cost(step: str) -> None:

@@ -12,6 +12,8 @@ from quorate.bench.runs.results import Shape
 from quorate.bench.runs.subjects import Cluster
 from quorate.bench.runs.workloads import OPEN_CALLERS, WORKLOADS
 
+pytestmark = pytest.mark.long("laboratory")
+
 
 @dataclass(frozen=True)
 class Named:

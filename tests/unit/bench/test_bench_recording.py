@@ -8,6 +8,8 @@ from hdrh.histogram import HdrHistogram
 from quorate.bench.runs.recording import LATE_SECONDS, OPERATIONS_MAX, Latencies, LoaderArguments, Pace
 from quorate.bench.runs.results import Shape
 
+pytestmark = pytest.mark.long("laboratory")
+
 
 def test_percentiles_and_histogram_include_every_latency() -> None:
     latencies = Latencies()

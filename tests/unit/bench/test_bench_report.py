@@ -21,6 +21,7 @@ from quorate.bench.runs.targets import reached
 from quorate.ops import app
 from tests.helpers.bench_runs import MACHINE, WRITES, latencies, measurement, run, svg
 
+pytestmark = pytest.mark.long("laboratory")
 Ran = Callable[..., tuple[int, str, str]]
 WRITE = Shape(workload="write", callers=64)
 VOID = {"meta", "br", "img"}

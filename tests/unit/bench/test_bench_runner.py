@@ -17,6 +17,7 @@ from quorate.bench.runs.results import Failed, Load, MachineInfo, Measurement, R
 from quorate.bench.runs.runner import Runner
 from quorate.bench.runs.subjects import Cluster
 
+pytestmark = pytest.mark.long("laboratory")
 LOAD = Load(operations=10, seconds=2.0, p50_ms=1.0, p90_ms=2.0, p99_ms=3.0, longest_ms=4.0)
 PRINT = f"print({msgspec.json.encode(LOAD).decode()!r})"
 SERVER = """

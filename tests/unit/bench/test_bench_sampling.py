@@ -13,6 +13,7 @@ import pytest
 
 from quorate.bench.runs.sampling import Meter, age_s, command_line, processes_of, resident_mb
 
+pytestmark = pytest.mark.long("laboratory")
 BURN = """
 import os, sys, time
 sys.stdin.readline()

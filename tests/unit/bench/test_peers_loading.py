@@ -16,6 +16,8 @@ from quorate.bench.runs.recording import BEGUN, LoaderArguments, LoadFailed, con
 from quorate.bench.runs.results import Load, Shape
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.long("laboratory")
+
 
 class Refused(Exception):
     """What the client raises here."""

@@ -20,6 +20,7 @@ from quorate.bench.peers.serving import Servers, make_directory
 from quorate.bench.peers.zookeeper_server import configuration as zookeeper_configuration
 from tests.helpers.waiting import wait_until
 
+pytestmark = pytest.mark.long("laboratory")
 SLEEPER = [sys.executable, "-c", "import time; time.sleep(60)"]
 DEAF = [sys.executable, "-c", (
     "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('deaf', flush=True); "

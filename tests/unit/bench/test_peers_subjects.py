@@ -24,6 +24,7 @@ from quorate.bench.runs.scratch import environment
 from quorate.bench.runs.subjects import Subject
 from quorate.bench.runs.workloads import WORKLOADS
 
+pytestmark = pytest.mark.long("laboratory")
 NATIVE = Path(__file__).resolve().parents[3] / "bench" / "peers" / "native"
 BY_NAME = {subject.name: subject for subject in SUBJECTS}
 SYNCING = ("etcd", "etcd-native", "zookeeper", "zookeeper-native", "floor")

@@ -19,6 +19,7 @@ from quorate.bench.processes.network import CannotRun
 from quorate.bench.processes.planning import plans
 from quorate.bench.processes.report import Run, page
 
+pytestmark = pytest.mark.long("laboratory")
 ALL = [REGISTRY[name] for name in LOADED]
 
 

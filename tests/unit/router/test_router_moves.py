@@ -179,6 +179,7 @@ def a_slot_beside_a_lock() -> tuple[Driver, Reference, Reference]:
     return driver, ref, next(at for at in beside if cell_of(driver, at) is not cell)
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("away_ms", [*range(20), 500])
 @pytest.mark.parametrize("frozen_ms", [0, 20])
 def test_a_client_keeps_its_lock_when_a_slot_returns_that_left_before_its_first_commands_there(

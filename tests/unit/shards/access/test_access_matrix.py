@@ -147,6 +147,7 @@ def test_the_tables_name_every_operation() -> None:
     assert {KIND_NAMES[kind] for kind in allowed} == FRAMES
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize("user", WITHOUT)
 def test_what_a_user_may_not_read_is_answered_like_nothing(users: Users, user: str) -> None:
     users.enter(user)
@@ -167,6 +168,7 @@ def test_every_operation_is_served_with_its_right_and_refused_with_a_lower_one(
         assert code == (Code.BAD_REQUEST if needed <= right else Code.DENIED), (type_, op)
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize("user", [*WITHOUT, *WITH_RIGHT.values()])
 @pytest.mark.parametrize("group", [GROUP, FAR])
 def test_each_call_of_a_transaction_needs_its_own_right(users: Users, user: str, group: GroupId) -> None:

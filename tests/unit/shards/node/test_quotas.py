@@ -106,6 +106,7 @@ async def test_a_namespace_at_its_quota_of_bytes_takes_nothing_new(tmp_path: Pat
         assert (await others.admin("quotas"))["quotas"] == []
 
 
+@pytest.mark.long("scenarios")
 @pytest.mark.usefixtures("counts_soon")
 async def test_the_bytes_of_a_namespace_are_those_of_its_present_content(tmp_path: Path) -> None:
     async def settles(above: int, below: int) -> None:

@@ -67,6 +67,7 @@ def test_logs_do_not_grow_without_bound() -> None:
         assert len(disk.live.log(GROUP).stored) <= 20
 
 
+@pytest.mark.long("faults")
 def test_a_crash_during_an_installation_leaves_the_old_state_or_the_new_one() -> None:
     """Node 3 crashes after ``step`` rounds, with and without its unsynced writes. The first part arrives at
     about the 30th round, and the installation is at about the 55th."""

@@ -1,0 +1,88 @@
+"""Divides the tests between ``make test`` and the parts of ``make test-long``, and orders their files.
+
+A test belongs to ``make test`` unless it has the mark ``long("PART")``. With ``but_first=True``, the first
+case of a parametrized test stays in ``make test``. The part ``seeds`` also repeats every file that imports
+``TIMES``, since ``make test-long`` raises that. Without ``--part``, pytest runs all tests.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+QUICK: Final = "quick"
+"""The part that ``make test`` runs."""
+LONG: Final = ("releases", "planted-bugs", "kubernetes", "faults", "laboratory", "scenarios", "seeds")
+"""The parts that ``make test-long`` runs; docs/testing.md says what each has."""
+DURATIONS: Final = Path(__file__).with_name("durations.json")
+"""The seconds that each file takes in each command, if that is more than one."""
+
+
+def parts_of(item: pytest.Item) -> set[str]:
+    """The parts that run a test."""
+    mark, case = item.get_closest_marker("long"), getattr(item, "callspec", None)
+    if mark is not None:
+        if len(mark.args) != 1 or mark.args[0] not in LONG:
+            raise pytest.UsageError(f"{item.nodeid}: the mark long needs one of {LONG}, not {mark.args}")
+        is_first = case is not None and not any(case.indices.values())
+        if not (is_first and mark.kwargs.get("but_first")):
+            return {mark.args[0]}
+    return {QUICK, "seeds"} if hasattr(getattr(item, "module", None), "TIMES") else {QUICK}
+
+
+def chosen_parts(config: pytest.Config) -> set[str]:
+    """The parts that ``--part`` names, or else all."""
+    text = config.getoption("part") or f"{QUICK},long"
+    names = {part for name in text.split(",") for part in (LONG if name == "long" else [name])}
+    for name in names - {QUICK, *LONG}:
+        raise pytest.UsageError(f"there is no part {name!r}; choose among {', '.join((QUICK, *LONG))}")
+    return names
+
+
+def _command(config: pytest.Config) -> str:
+    return "test" if chosen_parts(config) == {QUICK} else "test-long"
+
+
+def _file(node_id: str) -> str:
+    return node_id.partition("::")[0]
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--part", help=f"only these parts, with commas: {QUICK}, long, {', '.join(LONG)}")
+    parser.addoption("--record-durations", action="store_true", help=f"write {DURATIONS.name} anew")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    chosen_parts(config)
+    if config.getoption("record_durations") and not hasattr(config, "workerinput"):
+        config.pluginmanager.register(_Recorder())
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Keeps the chosen parts, with the longest files first. A worker gets the next file when it has finished
+    one, so a long file at the end would keep one processor busy alone."""
+    chosen = chosen_parts(config)
+    seconds = json.loads(DURATIONS.read_text())[_command(config)]
+    config.hook.pytest_deselected(items=[item for item in items if not chosen & parts_of(item)])
+    kept = [item for item in items if chosen & parts_of(item)]
+    items[:] = sorted(kept, key=lambda item: (-seconds.get(_file(item.nodeid), 0), item.path))
+
+
+class _Recorder:
+    """Replaces the durations of the command that runs."""
+
+    def __init__(self) -> None:
+        self._seconds: Final[Counter[str]] = Counter()
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        self._seconds[_file(report.nodeid)] += report.duration
+
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        recorded = json.loads(DURATIONS.read_text())
+        found = sorted(self._seconds.items())
+        recorded[_command(session.config)] = {file: round(seconds) for file, seconds in found if seconds > 1}
+        DURATIONS.write_text(json.dumps(recorded, indent=1) + "\n")
