@@ -76,14 +76,14 @@ test: install-dev
 else
 install-test: $(TESTED)
 test: tell-time $(TESTED)
-	$(RUN_TESTS) --part quick
+	$(RUN_TESTS) --part quick $(if $(RECORD),--record-durations)
 endif
 
 # With another seed than `make test`, three times as many seeds, and the reason of each skip.
 test-long: export QUORATE_TEST_SEED ?= 1
 test-long: export QUORATE_TEST_TIMES ?= 3
 test-long: $(TESTED)
-	$(RUN_TESTS) -rfEs --part $(PART) $(ARGS)
+	$(RUN_TESTS) -rfEs --part $(PART) $(if $(RECORD),--record-durations) $(ARGS)
 
 # For production: `pip install` takes it on any Linux with the same version of Python. With PGO=1 gcc compiles it twice,
 # the second time by a profile of the first.

@@ -34,17 +34,20 @@ def parts_of(item: pytest.Item) -> set[str]:
     return {QUICK, "seeds"} if hasattr(getattr(item, "module", None), "TIMES") else {QUICK}
 
 
-def chosen_parts(config: pytest.Config) -> set[str]:
-    """The parts that ``--part`` names, or else all."""
-    text = config.getoption("part") or f"{QUICK},long"
+def named_parts(text: str) -> set[str]:
+    """The parts that a value of ``--part`` names."""
     names = {part for name in text.split(",") for part in (LONG if name == "long" else [name])}
     for name in names - {QUICK, *LONG}:
         raise pytest.UsageError(f"there is no part {name!r}; choose among {', '.join((QUICK, *LONG))}")
     return names
 
 
+def _chosen_parts(config: pytest.Config) -> set[str]:
+    return named_parts(config.getoption("part") or f"{QUICK},long")
+
+
 def _command(config: pytest.Config) -> str:
-    return "test" if chosen_parts(config) == {QUICK} else "test-long"
+    return "test" if _chosen_parts(config) == {QUICK} else "test-long"
 
 
 def _file(node_id: str) -> str:
@@ -57,7 +60,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    chosen_parts(config)
+    _chosen_parts(config)
     if config.getoption("record_durations") and not hasattr(config, "workerinput"):
         config.pluginmanager.register(_Recorder())
 
@@ -65,7 +68,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Keeps the chosen parts, with the longest files first. A worker gets the next file when it has finished
     one, so a long file at the end would keep one processor busy alone."""
-    chosen = chosen_parts(config)
+    chosen = _chosen_parts(config)
     seconds = json.loads(DURATIONS.read_text())[_command(config)]
     config.hook.pytest_deselected(items=[item for item in items if not chosen & parts_of(item)])
     kept = [item for item in items if chosen & parts_of(item)]

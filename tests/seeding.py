@@ -29,7 +29,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     A test without the mark ``cluster`` gets a salt that every node refuses. So ``-m "not cluster"`` starts no
     node, in whichever process."""
     is_marked = item.get_closest_marker("cluster") is not None
-    os.environ[SALT_VARIABLE] = f"{SEED:x}" if is_marked else "a test that starts nodes needs the mark cluster"
+    os.environ[SALT_VARIABLE] = f"{SEED:x}" if is_marked else "tests that start nodes need the mark cluster"
     for source in (random, _run._r):
         source.seed(f"{SEED} {item.nodeid}")
 

@@ -18,6 +18,8 @@ from quorate.router.blocking.connection import Call, Connection
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.cluster
+
 
 class Stopped(Exception):
     """What the signal's handler raises, like Celery's soft time limit."""

@@ -16,6 +16,8 @@ from tests.helpers.devprocess import free_port
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.cluster
+
 
 def serve(data: Path, port: int, *more: str) -> NodeProcess:
     node = NodeProcess(

@@ -13,6 +13,7 @@ import quorate.blocking
 from quorate.testing import Node
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.cluster
 SHORT_S = 0.2
 """How long a call may wait that waits for ever."""
 

@@ -15,6 +15,7 @@ from quorate.shards.jobs.deletions import DELETIONS_MAX
 from tests.fuzz.asking import GROUP, ID, Asking
 
 
+@pytest.mark.cluster
 def test_large_answers_of_many_reads_are_made_a_part_at_a_time() -> None:
     stage = Asking()
     primitive = stage.create(MapMachine.TYPE)

@@ -196,6 +196,7 @@ def test_a_batch_with_a_wrong_command_is_refused_as_a_whole_and_names_it() -> No
     assert answer.code == Code.BATCH_OK
 
 
+@pytest.mark.cluster
 async def test_a_wrong_command_among_many_is_refused_to_its_caller_alone(tmp_path: Path) -> None:
     """They share records, which the node refuses as a whole."""
     async with quorate.embedded(tmp_path / "data", groups=1) as client:

@@ -93,6 +93,7 @@ async def check(client: quorate.Client) -> None:
     assert await client.etcd().get("key") == b"value"
 
 
+@pytest.mark.cluster
 async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: Path) -> None:
     backup, directory = tmp_path / "cluster.backup", tmp_path / "directory"
     directory.mkdir()
@@ -143,6 +144,7 @@ async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: 
                 assert grant.token > token
 
 
+@pytest.mark.cluster
 async def test_an_interrupted_save_leaves_nothing(tmp_path: Path, node: Node) -> None:
     reached = trio.Event()
     async with quorate.connect(f"quorate://{node.address}") as client, trio.open_nursery() as nursery:

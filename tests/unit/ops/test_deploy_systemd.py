@@ -83,6 +83,7 @@ def test_a_wrong_settings_file_is_not_tried_again(
     assert app.run(["serve", "--config", str(tmp_path / "quorate.toml")]) == 2
 
 
+@pytest.mark.cluster
 @pytest.mark.skipif(platform.machine() not in SOCKET_CALLS, reason="the number of a system call is not known")
 def test_a_node_needs_no_sockets_and_no_memory_that_the_unit_denies(tmp_path: Path) -> None:
     lines = (FOLDER / "quorate.service").read_text().splitlines()

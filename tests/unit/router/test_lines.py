@@ -43,6 +43,7 @@ def test_a_stalled_reader_delays_no_writer_and_later_gets_whole_lines() -> None:
         assert reader.read() == b"\nagain\n"
 
 
+@pytest.mark.cluster
 def test_a_node_runs_on_when_its_log_cannot_be_written(tmp_path: Path) -> None:
     with open("/dev/full", "w") as full:
         done = subprocess.run(

@@ -17,6 +17,7 @@ from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.gateway import Gateway
 from tests.helpers.devprocess import free_port
 
+pytestmark = pytest.mark.cluster
 CALLER = Caller("127.0.0.1")
 
 

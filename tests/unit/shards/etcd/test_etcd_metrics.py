@@ -16,6 +16,8 @@ from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.cluster
+
 
 def metrics(port: int, address: str) -> dict[str, float]:
     """The metrics of one address for clients of etcd, by their names without what they have in common."""

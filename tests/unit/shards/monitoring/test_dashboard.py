@@ -38,6 +38,7 @@ async def served(folder: Path) -> AsyncIterator[tuple[Page, quorate.Client]]:
             yield Page(port + 50), client
 
 
+@pytest.mark.cluster
 async def test_pages_have_a_strict_policy_and_ask_only_their_own_node(tmp_path: Path) -> None:
     async with served(tmp_path) as (page, _):
         status, headers, text = await page.ask("/")
@@ -58,6 +59,7 @@ async def test_pages_have_a_strict_policy_and_ask_only_their_own_node(tmp_path: 
             assert (await page.ask(f"/assets/{name}"))[0] == 404
 
 
+@pytest.mark.cluster
 async def test_the_stream_tells_of_nodes_groups_and_who_waits_for_whom(tmp_path: Path) -> None:
     async with served(tmp_path) as (page, client), client.lock(EVIL), trio.open_nursery() as nursery:
         nursery.start_soon(client.lock(EVIL).acquire)
@@ -71,6 +73,7 @@ async def test_the_stream_tells_of_nodes_groups_and_who_waits_for_whom(tmp_path:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.cluster
 async def test_questions_tell_of_primitives_and_sessions(tmp_path: Path) -> None:
     async with served(tmp_path) as (page, client):
         await client.map("users", namespace="shop").put("alice", 1)
@@ -93,6 +96,7 @@ async def test_questions_tell_of_primitives_and_sessions(tmp_path: Path) -> None
             assert (await page.answer("/api/group?group=1"))["leader"] == 1
 
 
+@pytest.mark.cluster
 async def test_changes_need_the_own_page_and_valid_arguments(tmp_path: Path) -> None:
     async with served(tmp_path) as (page, client):
         await client.lock("a").acquire()
@@ -119,6 +123,7 @@ async def test_changes_need_the_own_page_and_valid_arguments(tmp_path: Path) -> 
         assert ended["groups"]
 
 
+@pytest.mark.cluster
 async def test_with_access_control_pages_need_a_token_and_changes_an_administrator(tmp_path: Path) -> None:
     async with served(tmp_path) as (page, client):
         await client.admin("role-set", "viewer", "read", None, "", "", True)
@@ -143,6 +148,7 @@ async def test_with_access_control_pages_need_a_token_and_changes_an_administrat
         assert (await page.ask("/"))[0] == 200
 
 
+@pytest.mark.cluster
 async def test_a_node_serves_a_limited_number_of_dashboards(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

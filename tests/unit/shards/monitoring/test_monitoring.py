@@ -47,6 +47,7 @@ def hold_up() -> None:
     time.sleep(0.002)
 
 
+@pytest.mark.cluster
 async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_path: Path) -> None:
     port = free_port(1)
     config = quorate.ReplicaConfig(
@@ -98,6 +99,7 @@ async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_pa
     assert calls["counter", "command", "ok"] == 1
 
 
+@pytest.mark.cluster
 async def test_health_checks_need_no_certificate_where_everything_else_does(tmp_path: Path) -> None:
     create_ca(tmp_path, 1)
     create_node(tmp_path, "n1", (), 1)

@@ -19,6 +19,7 @@ from quorate.shards.ports.store import StoreFailed
 from quorate.shards.store.rocks import RocksStore
 from tests.helpers.devprocess import environment, free_port
 
+pytestmark = pytest.mark.cluster
 WAIT_S = 60
 
 

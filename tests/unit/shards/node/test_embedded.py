@@ -19,6 +19,8 @@ from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.node.test_node_run import a_config, running
 
+pytestmark = pytest.mark.cluster
+
 
 @both_loops
 async def test_every_call_works_without_a_network(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -65,6 +65,7 @@ async def nodes(client: quorate.Client) -> dict[str, tuple[Any, ...]]:
     return {node["name"]: (node["node"], node["peer"]) for node in status["nodes"]}
 
 
+@pytest.mark.cluster
 async def test_a_node_joins_and_comes_back_at_another_address_without_being_told_the_cluster(
     place: Place
 ) -> None:
@@ -80,6 +81,7 @@ async def test_a_node_joins_and_comes_back_at_another_address_without_being_told
         assert await client.counter("c").increment() == 3
 
 
+@pytest.mark.cluster
 async def test_a_name_in_use_and_an_emptied_directory_are_refused_without_any_effect(place: Place) -> None:
     text = await refusal(replace(place.joiner, name="n2"))
     assert "the name n2 belongs to another node" in text
@@ -92,6 +94,7 @@ async def test_a_name_in_use_and_an_emptied_directory_are_refused_without_any_ef
         assert await nodes(client) == before | {"n4": (3, place.joiner.peer)}
 
 
+@pytest.mark.cluster
 async def test_a_node_that_asks_at_a_port_for_clients_says_so(place: Place) -> None:
     wrong = replace(place.joiner, join=place.founder.listen)
     with capture_logs() as logged, trio.fail_after(GUARD_S):
@@ -104,6 +107,7 @@ async def test_a_node_that_asks_at_a_port_for_clients_says_so(place: Place) -> N
     assert reason.startswith(f"{place.founder.listen}: this is no port for nodes: give the address of --peer")
 
 
+@pytest.mark.cluster
 async def test_a_directory_of_another_cluster_is_refused(place: Place, tmp_path: Path) -> None:
     other = Place(tmp_path / "other")
     async with members({"n2": other.founder}):

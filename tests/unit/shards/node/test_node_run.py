@@ -23,6 +23,8 @@ from quorate.shards.process.config import NodeConfig, NodeFailed, StartError
 from quorate.shards.store.rocks import RocksStore
 from tests.helpers.by_hand import FrameStream
 
+pytestmark = pytest.mark.cluster
+
 
 async def a_port() -> int:
     """A free port."""

@@ -175,6 +175,7 @@ async def test_a_welcome_names_the_node(serving: Serving) -> None:
         assert decode_welcome(found[1]) == (VERSION, b"c" * 16, 2, BOOT_ID, 3, CAPABILITIES)
 
 
+@pytest.mark.cluster
 @pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="this system has no TCP_USER_TIMEOUT")
 async def test_a_vanished_client_is_disconnected_after_40_seconds(serving: Serving) -> None:
     async with serving() as rig:

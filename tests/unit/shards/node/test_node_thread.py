@@ -22,6 +22,7 @@ from quorate.shards.process.config import NodeConfig
 from quorate.shards.store.rocks import RocksStore
 from tests.helpers.devprocess import environment
 
+pytestmark = pytest.mark.cluster
 NOWHERE = ("nowhere", 0)
 WAIT_S = 60
 

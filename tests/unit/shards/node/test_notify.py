@@ -88,6 +88,7 @@ async def test_the_watchdog_hears_of_a_busy_loop_but_not_of_one_that_hangs(
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize(
     ("owner", "code", "message"),
     [

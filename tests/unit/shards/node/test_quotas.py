@@ -16,7 +16,7 @@ from quorate.shards.node import upkeep
 from tests.helpers.devprocess import free_port
 from tests.unit.shards.monitoring.test_monitoring import ask
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.interpreted, pytest.mark.cluster]
 
 
 @pytest.fixture

@@ -20,6 +20,7 @@ from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.cluster
 NAMES = ("n1", "n2", "n3")
 
 

@@ -64,6 +64,7 @@ def address(certs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[s
         yield str(config.advertise)
 
 
+@pytest.mark.cluster
 @both_loops
 async def test_a_client_sends_and_receives_more_than_a_socket_holds(address: str, certs: Path) -> None:
     async with quorate.connect(f"quorate://{address}", tls=files(certs, "alice")) as client:
@@ -75,6 +76,7 @@ async def test_a_client_sends_and_receives_more_than_a_socket_holds(address: str
             assert {len(await names.get(at) or b"") for at in range(8)} == {900_000}
 
 
+@pytest.mark.cluster
 def test_threads_and_the_command_line_take_the_files_from_the_url(
     address: str, certs: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -88,6 +90,7 @@ def test_threads_and_the_command_line_take_the_files_from_the_url(
     assert capsys.readouterr().out.split() == ["2", "3"]
 
 
+@pytest.mark.cluster
 def test_the_command_for_another_node_names_its_certificate(
     address: str, certs: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -102,6 +105,7 @@ def test_the_command_for_another_node_names_its_certificate(
     assert "copy n2.crt, n2.key and ca.crt to its computer" in printed.err
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize(
     ("who", "host", "words"),
     [
@@ -121,6 +125,7 @@ async def test_a_refused_client_learns_the_remedy(
     assert words in str(caught.value)
 
 
+@pytest.mark.cluster
 def test_a_client_without_a_ca_is_told_to_name_it(address: str) -> None:
     words = r"does not trust .* name the cluster's \(tls-ca\)"
     with (
@@ -130,6 +135,7 @@ def test_a_client_without_a_ca_is_told_to_name_it(address: str) -> None:
         client.reach(timeout=GUARD_S)
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize("port", ["peer", "admin"])
 def test_a_client_at_another_port_of_the_node_is_told_so(port: str, tmp_path: Path, certs: Path) -> None:
     at = {"listen": free_port(2), "admin": free_port(1)}
@@ -147,6 +153,7 @@ def test_a_client_at_another_port_of_the_node_is_told_so(port: str, tmp_path: Pa
             client.reach(timeout=GUARD_S)
 
 
+@pytest.mark.cluster
 @both_loops
 async def test_a_client_without_tls_is_told_so(address: str) -> None:
     async with quorate.connect(f"quorate://{address}") as client:
@@ -155,6 +162,7 @@ async def test_a_client_without_tls_is_told_so(address: str) -> None:
                 await client.counter("c").increment()
 
 
+@pytest.mark.cluster
 @both_loops
 async def test_a_client_with_tls_is_told_that_the_node_has_none(tmp_path: Path, certs: Path) -> None:
     address = f"127.0.0.1:{free_port(1)}"
@@ -166,6 +174,7 @@ async def test_a_client_with_tls_is_told_that_the_node_has_none(tmp_path: Path, 
                 await client.reach()
 
 
+@pytest.mark.cluster
 @both_loops
 async def test_one_port_accepts_both_while_a_cluster_changes_over(tmp_path: Path, certs: Path) -> None:
     config = configured(certs, tmp_path, plaintext=True)
@@ -177,6 +186,7 @@ async def test_one_port_accepts_both_while_a_cluster_changes_over(tmp_path: Path
                     await client.counter("c").increment()
 
 
+@pytest.mark.cluster
 async def test_the_peer_port_refuses_a_clients_certificate(address: str, certs: Path) -> None:
     host, port = address.split(":")
     dial = partial(open_stream, host, int(port) + 100, GUARD_S)

@@ -24,6 +24,8 @@ from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.cluster
+
 
 class Node:
     """A node that takes tokens alone, with access control off, and an administrator's certificate."""

@@ -27,6 +27,7 @@ def interrupted(*_: object) -> None:
     raise KeyboardInterrupt
 
 
+@pytest.mark.cluster
 @pytest.mark.interpreted
 async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]

@@ -280,6 +280,7 @@ async def test_a_nodes_log_names_each_peer_that_is_missing_once(closed_port: int
     assert len(logged) == 2
 
 
+@pytest.mark.cluster
 @pytest.mark.skipif(sys.platform != "linux", reason="the option has another name elsewhere")
 async def test_both_ends_of_every_connection_give_up_a_machine_that_vanished(tmp_path: Path) -> None:
     """Also with unacknowledged data, for which the kernel alone would wait 15 minutes."""
@@ -318,6 +319,7 @@ def _connected(ports: set[int]) -> Iterator[socket.socket]:
             one.close()
 
 
+@pytest.mark.cluster
 async def test_a_client_of_a_cluster_that_is_forming_says_so(tmp_path: Path) -> None:
     config = configs(tmp_path, "n1", "n2")["n1"]
     async with quorate.Replica(config), quorate.connect(f"quorate://{config.listen}") as client:

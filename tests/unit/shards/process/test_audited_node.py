@@ -16,6 +16,8 @@ from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 
+pytestmark = pytest.mark.cluster
+
 
 class Node(NamedTuple):
     address: str

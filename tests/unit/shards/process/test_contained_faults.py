@@ -124,6 +124,7 @@ async def test_an_unexpected_error_of_a_link_goes_to_its_receiver(
     poller.close()
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize("code", [RefusalCode.REMOVED, RefusalCode.UPGRADE, RefusalCode.STOP])
 def test_only_a_node_of_the_cluster_can_tell_another_one_to_stop(code: str, tmp_path: Path) -> None:
     port = free_port(2)
@@ -139,6 +140,7 @@ def test_only_a_node_of_the_cluster_can_tell_another_one_to_stop(code: str, tmp_
     assert not (tmp_path / "removed").exists()
 
 
+@pytest.mark.cluster
 async def test_a_request_that_fails_is_answered_and_the_node_goes_on(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

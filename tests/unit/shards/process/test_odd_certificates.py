@@ -53,6 +53,7 @@ def address(certs: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[s
         yield address
 
 
+@pytest.mark.cluster
 @pytest.mark.parametrize("what", ODD)
 def test_a_client_is_served_whatever_else_is_in_its_certificate(what: str, certs: Path, address: str) -> None:
     tls = sign(certs, "odd", *ODD[what])
@@ -60,6 +61,7 @@ def test_a_client_is_served_whatever_else_is_in_its_certificate(what: str, certs
         assert client.counter("n").add(1, timeout=GUARD_S) > 0
 
 
+@pytest.mark.cluster
 def test_a_client_without_a_readable_name_is_refused_and_the_node_serves_others(
     certs: Path, address: str
 ) -> None:

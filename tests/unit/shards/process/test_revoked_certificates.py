@@ -41,6 +41,7 @@ def configured(certs: Path, address: str) -> quorate.ReplicaConfig:
     return quorate.ReplicaConfig(name="n1", data=certs / "n1", listen=address, groups=1, tls=tls)
 
 
+@pytest.mark.cluster
 def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     with quorate.blocking.Replica(configured(certs, address)) as replica:
@@ -62,6 +63,7 @@ def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path) -> No
             assert bob.map("m").get("x", timeout=GUARD_S) == 1
 
 
+@pytest.mark.cluster
 def test_a_client_whose_files_have_a_new_certificate_outlives_the_old_one(certs: Path) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     with quorate.blocking.Replica(configured(certs, address)) as replica:
@@ -85,6 +87,7 @@ def test_a_client_whose_files_have_a_new_certificate_outlives_the_old_one(certs:
             assert held.state == "connected"
 
 
+@pytest.mark.cluster
 async def test_who_dials_refuses_a_revoked_node(certs: Path) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     async with quorate.Replica(configured(certs, address)):

@@ -148,6 +148,7 @@ def test_a_store_of_more_tables_than_descriptors_opens_and_is_read(tmp_path: Pat
         opened.close()
 
 
+@pytest.mark.cluster
 @pytest.mark.interpreted
 async def test_a_node_raises_the_limit_of_descriptors_before_it_opens_its_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -167,6 +168,7 @@ async def test_a_node_raises_the_limit_of_descriptors_before_it_opens_its_store(
     assert soft == hard > 500
 
 
+@pytest.mark.cluster
 def test_a_node_in_a_program_leaves_the_priority_of_threads_that_other_databases_share(program: str) -> None:
     assert "nicer by 0\n" in program
     assert program.count("nicer by") == program.count("nicer by 0\n")
@@ -193,6 +195,7 @@ def test_compactions_in_a_nodes_own_process_have_a_lower_priority(tmp_path: Path
     assert sorted(set(nicer)) == ["rocksdb:high 0", f"rocksdb:low {lower}"]
 
 
+@pytest.mark.cluster
 def test_a_node_starts_again_beside_a_child_that_was_forked_while_it_ran(program: str) -> None:
     assert program.endswith("ready again\n")
 

@@ -118,6 +118,7 @@ def free_port() -> int:
         return int(one.getsockname()[1])
 
 
+@pytest.mark.cluster
 def test_a_call_is_traced_from_each_style_of_client_to_the_disk(
     node: tuple[str, Path], collector: tuple[str, Any], spans: InMemorySpanExporter
 ) -> None:
@@ -180,6 +181,7 @@ def wait_for(received: list[ExportTraceServiceRequest], trace_id: int, calls: in
         time.sleep(PAUSE_S)
 
 
+@pytest.mark.cluster
 def test_nodes_inside_a_program_trace_its_calls_to_the_disk(
     tmp_path: Path, spans: InMemorySpanExporter
 ) -> None:
@@ -219,6 +221,7 @@ def test_nodes_inside_a_program_trace_its_calls_to_the_disk(
         quorate.embedded(tmp_path / "e4", tracing=7)
 
 
+@pytest.mark.cluster
 def test_a_command_belongs_to_the_trace_that_its_environment_names(
     node: tuple[str, Path], collector: tuple[str, Any]
 ) -> None:
@@ -324,6 +327,7 @@ def test_a_share_that_is_none_is_refused(share: Any) -> None:
         quorate.connect("quorate://127.0.0.1:1", tracing=share)
 
 
+@pytest.mark.cluster
 def test_a_node_says_which_setting_of_the_environment_it_cannot_follow(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "quorate", "serve", "--name", "n1", "--data", str(tmp_path / "n1"),
                "--listen", f"127.0.0.1:{free_port()}", "--tracing"]  # fmt: skip

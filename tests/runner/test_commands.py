@@ -1,0 +1,102 @@
+"""``make test`` and ``make test-long`` together run every test, and report every failure."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests import compiled
+from tests.helpers.devprocess import ROOT
+from tests.helpers.waiting import GUARD_S
+from tests.parts import DURATIONS, LONG, QUICK, named_parts
+
+LIST = """
+import json, pathlib, sys, pytest
+
+class Lister:
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_collection_modifyitems(self, items):
+        from tests.parts import parts_of
+        found = [(one.nodeid, [*parts_of(one)], bool(one.get_closest_marker("interpreted"))) for one in items]
+        pathlib.Path(sys.argv[1]).write_text(json.dumps(found))
+
+sys.exit(pytest.main(["--collect-only", "-qq", "--override-ini=pythonpath=", "tests"], plugins=[Lister()]))
+"""
+SAMPLE = """
+import pytest
+from tests.compiled import IS_COMPILED
+
+def test_on_the_wheel():
+    assert IS_COMPILED
+
+@pytest.mark.interpreted
+def test_on_the_sources():
+    assert IS_COMPILED, "it runs on the sources"
+
+@pytest.mark.long("faults", but_first=True)
+@pytest.mark.parametrize("case", ["first", "second", "third"])
+def test_cases(case):
+    assert case == "first"
+"""
+
+
+def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
+    """Runs a command as from a shell, whatever make and pytest run this test."""
+    outer = ("MAKE", "MFLAGS", "ARGS", "PYTEST_")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(outer)}
+    return subprocess.run(
+        command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=5 * GUARD_S, check=False
+    )
+
+
+def parts_run_by(target: str) -> set[str]:
+    (text,) = re.findall(r"--part (\S+)", run("make", "--dry-run", target).stdout)
+    return named_parts(text)
+
+
+def test_each_test_belongs_to_make_test_or_to_make_test_long(tmp_path: Path) -> None:
+    path = f"import sys; sys.path.append({str(ROOT)!r})"
+    done = run(sys.executable, "-P", "-c", path + LIST, tmp_path / "tests.json")
+    assert done.returncode == 0, done.stdout + done.stderr
+    tests = json.loads((tmp_path / "tests.json").read_text())
+    assert (parts_run_by("test"), parts_run_by("test-long")) == ({QUICK}, set(LONG))
+    assert all(parts for _, parts, _ in tests)
+    assert {part for _, parts, _ in tests for part in parts} == {QUICK, *LONG}
+
+    files = {ROOT / name.partition("::")[0] for name, _, _ in tests}
+    assert files == set((ROOT / "tests").rglob("test_*.py"))
+    defines_test = re.compile(r"^(async )?def test_", re.MULTILINE)
+    others = set((ROOT / "tests").rglob("*.py")) - files
+    assert [file for file in others if defines_test.search(file.read_text(encoding="utf-8"))] == []
+    on_the_sources = {ROOT / name.partition("::")[0] for name, _, is_interpreted in tests if is_interpreted}
+    assert [file for file in on_the_sources if not compiled.has_interpreted_tests(file)] == []
+
+
+def test_the_manual_names_each_part() -> None:
+    page = (ROOT / "docs" / "testing.md").read_text(encoding="utf-8")
+    assert [part for part in LONG if f"| `{part}` |" not in page] == []
+
+
+def test_durations_are_recorded_only_for_files_that_exist() -> None:
+    recorded = {file for files in json.loads(DURATIONS.read_text()).values() for file in files}
+    assert [file for file in recorded if not (ROOT / file).is_file()] == []
+
+
+@pytest.mark.skipif(not compiled.IS_COMPILED, reason="the core is not compiled here")
+def test_one_summary_has_the_results_of_the_wheel_and_of_the_sources(tmp_path: Path) -> None:
+    (tmp_path / "test_sample.py").write_text(SAMPLE)
+    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n  interpreted\n  long\n")
+    done = run(
+        sys.executable, "-P", compiled.__file__, "-p", "tests.parts", "-p", "tests.seeding", "--part", QUICK,
+        "--dist=loadfile", "--tx=popen", f"--tx=popen//python={ROOT}/.venv/bin/python", tmp_path,
+    )  # fmt: skip
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert re.findall(r"\d+ failed.*passed", done.stdout) == ["1 failed, 2 passed"]
+    assert "AssertionError: it runs on the sources" in done.stdout
+    assert "QUORATE_TEST_SEED=" in done.stdout
