@@ -167,6 +167,7 @@ worker.join()
 }
 
 
+@pytest.mark.long("faults", but_first=True)
 @pytest.mark.parametrize("end", ENDS)
 def test_a_program_that_does_not_close_its_client_ends_its_session(
     node: Cluster, client: Client, end: str
@@ -202,6 +203,7 @@ WAITS = {
 }
 
 
+@pytest.mark.long("faults", but_first=True)
 @pytest.mark.parametrize("wait", WAITS)
 def test_an_interrupt_ends_a_waiting_call(node: Cluster, client: Client, wait: str) -> None:
     lock = client.lock("lock")

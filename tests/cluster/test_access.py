@@ -258,6 +258,7 @@ async def until_refused(url: str, token: str) -> None:
         await trio.sleep(0.05)
 
 
+@pytest.mark.long("scenarios")
 def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_path: Path) -> None:
     file = tmp_path / "token"
     old = secured.run("token", "create", "alice", "--file", str(file)).strip()

@@ -90,6 +90,7 @@ def test_access_control_cannot_be_switched_on_by_one_who_would_be_locked_out(run
     assert json.loads(run("access", "show", "-w", "json")[1])["on"] is False
 
 
+@pytest.mark.long("scenarios")
 def test_who_switches_it_on_is_told_that_scheduled_backups_need_a_token(tmp_path: Path) -> None:
     port, token = free_port(1), tmp_path / "token"
     settings = ["--name", "n1", "--data", str(tmp_path / "data"), "--listen", f"127.0.0.1:{port}"]

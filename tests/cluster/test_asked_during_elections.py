@@ -94,6 +94,7 @@ async def test_commands_succeed_while_leaders_change_and_after_one_is_lost(
             nursery.start_soon(succeed, command)
 
 
+@pytest.mark.long("faults")
 def test_status_says_which_groups_have_no_leader(cluster: Cluster) -> None:
     cluster.kill("n2", "n3")
 

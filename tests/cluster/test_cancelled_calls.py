@@ -12,10 +12,9 @@ from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.loops import LOOPS
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 
 
-@pytest.mark.long("faults", but_first=True)
 @pytest.mark.parametrize("loop", LOOPS)
 def test_cancelled_calls_leave_a_clusters_primitives_as_if_never_called(loop: str, quorate_url: str) -> None:
     done = subprocess.run(
@@ -27,7 +26,6 @@ def test_cancelled_calls_leave_a_clusters_primitives_as_if_never_called(loop: st
     assert "nothing is left of them" in done.stdout
 
 
-@pytest.mark.long("faults")
 @pytest.mark.parametrize("style", PROGRAMS)
 def test_nothing_that_an_interrupted_program_took_is_lost(style: str, quorate_url: str) -> None:
     done = subprocess.run(

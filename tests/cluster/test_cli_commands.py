@@ -219,6 +219,7 @@ def test_a_lock_that_is_held_is_not_obtained(run: Run, node: Node) -> None:
     assert run("lock", "run", "held", "--no-wait", "--", "echo", "mine") == (0, "mine\n", "")
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
 def test_an_interrupted_waiter_leaves_the_queue(
     run: Run, node: Node, number: signal.Signals, code: int

@@ -196,6 +196,7 @@ def test_a_taker_waits_and_leaves_the_queue_at_its_limit(run: Run) -> None:
     assert run("queue", "take", "later") == (0, "x\n", "")
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
 def test_an_interrupted_take_removes_nothing(
     run: Run, node: Node, number: signal.Signals, code: int

@@ -68,6 +68,7 @@ def test_it_says_ready_and_ends_by_a_signal(
     assert node.end(number) == code
 
 
+@pytest.mark.long("scenarios")
 def test_under_nohup_it_outlives_its_terminal(start: Start, tmp_path: Path) -> None:
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # As a process that is started then has it, too.
     try:
@@ -114,6 +115,7 @@ def test_a_port_that_is_taken_is_named(start: Start, tmp_path: Path, which: str)
         assert f"127.0.0.1:{taken}" in refused(start(alone(tmp_path, port)))
 
 
+@pytest.mark.long("scenarios")
 def test_a_directory_in_use_is_refused_and_its_node_goes_on(start: Start, tmp_path: Path) -> None:
     port = free_port(1)
     start(alone(tmp_path, port)).wait_until_ready()
@@ -122,6 +124,7 @@ def test_a_directory_in_use_is_refused_and_its_node_goes_on(start: Start, tmp_pa
     assert quorate("counter", "add", "c", url=url).stdout == "1\n"
 
 
+@pytest.mark.long("scenarios")
 def test_a_directory_of_another_node_is_refused(start: Start, tmp_path: Path) -> None:
     port = free_port(1)
     node = start(alone(tmp_path, port))

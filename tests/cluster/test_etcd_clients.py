@@ -135,6 +135,7 @@ def test_a_watch_does_not_tell_what_was_before_the_oldest_revision(nodes: Nodes)
         assert [next(events)["prev_kv"], next(events)["prev_kv"]["value"]] == [None, b"2"]
 
 
+@pytest.mark.long("faults")
 def test_a_watch_that_a_compaction_ends_can_begin_again_where_it_is_told(nodes: Nodes) -> None:
     with nodes.client("n1", "billing") as client, nodes.client("n1", "billing") as watching:
         for number in range(300):
@@ -231,6 +232,7 @@ def test_a_node_that_stops_sends_its_clients_elsewhere(nodes: Nodes) -> None:
     nodes.serve("n3")
 
 
+@pytest.mark.long("faults")
 def test_a_node_without_a_majority_says_that_it_is_not_healthy(nodes: Nodes) -> None:
     def health() -> str:
         try:

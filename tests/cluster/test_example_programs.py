@@ -225,6 +225,7 @@ def test_one_of_two_processes_computes_a_result_that_both_share(quorate_url: str
     assert len({lines[-1] for lines in said}) == 1
 
 
+@pytest.mark.long("faults")
 def test_each_due_job_of_a_schedule_runs_once_on_one_of_two_machines(
     quorate_url: str, quorate_client: quorate.blocking.Client
 ) -> None:

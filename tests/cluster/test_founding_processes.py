@@ -43,6 +43,7 @@ def listens(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+@pytest.mark.long("faults")
 def test_a_node_that_starts_late_completes_the_founding(tmp_path: Path) -> None:
     with a_cluster(tmp_path, groups=3) as cluster:
         cluster.start("n3")

@@ -19,7 +19,7 @@ from quorate.bench.workloads.reads import ReadWorkload
 from quorate.testing import Cluster, Node
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 READS = int(os.environ.get("QUORATE_READS", "4000"))
 CLIENTS = 6
 CALLERS = 8

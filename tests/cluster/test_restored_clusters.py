@@ -139,6 +139,7 @@ def test_revisions_and_positions_that_were_lost_are_refused_with_the_reason(way:
         node.end()
 
 
+@pytest.mark.long("faults")
 def test_a_consumer_gets_the_entries_that_take_the_place_of_lost_ones(tmp_path: Path) -> None:
     port, data = free_port(1), tmp_path / "data"
     url, peer = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 100}"

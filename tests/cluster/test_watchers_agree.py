@@ -27,7 +27,7 @@ from tests.cluster.watcher import Change, watch
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 CUT_SECONDS = float(os.environ.get("QUORATE_CUT_SECONDS", "4"))
 CLIENTS = 9
 WATCHERS = 11

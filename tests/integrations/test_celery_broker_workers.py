@@ -146,6 +146,7 @@ def test_a_worker_looks_for_its_neighbors_and_a_monitor_gets_its_events(
     assert "mingle: all alone" in capfd.readouterr().err
 
 
+@pytest.mark.long("faults")
 def test_the_tasks_of_a_killed_worker_run_elsewhere_while_a_node_is_down(
     app: Any, start: Start, quorate_client: quorate.blocking.Client, quorate_cluster: Cluster
 ) -> None:

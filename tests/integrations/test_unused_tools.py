@@ -26,6 +26,7 @@ def test_a_program_that_uses_no_integration_loads_none() -> None:
     assert not modules & {*TOOLS, "quorate.ops.integrations"}
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize(("tool", "own"), [("apscheduler", set()), ("django", {"asgiref"})])
 def test_an_integration_loads_no_other_tool(tool: str, own: set[str]) -> None:
     assert loaded(f"import quorate.{tool}") & TOOLS == {tool, *own}

@@ -16,7 +16,7 @@ from tests.mutations.bugs import MUTATIONS, planted
 from tests.mutations.quick import BEGIN, END, quick_rows, rows
 from tests.mutations.suites import SUITES, Files
 
-pytestmark = pytest.mark.interpreted
+pytestmark = [pytest.mark.interpreted, pytest.mark.long("planted-bugs")]
 ROOT = Path(__file__).parents[2]
 QUICK = [row.name for row in quick_rows()]
 
@@ -137,7 +137,6 @@ def noticed() -> dict[str, str]:
     return dict(line.split() for line in done.stdout.splitlines())  # type: ignore[misc]  # two words each
 
 
-@pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("name", QUICK)
 def test_a_planted_bug_that_is_quickly_noticed_is_noticed(name: str, noticed: dict[str, str]) -> None:
     assert noticed[name] == "1"

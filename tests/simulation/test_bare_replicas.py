@@ -21,6 +21,7 @@ SEEDS = 60 * TIMES
 VIOLATIONS = (InvariantViolation, raft.InvariantViolation)
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("count", [3, 5])
 def test_invariants_hold_and_progress_returns_after_healing(count: int) -> None:
     committed = elections = 0

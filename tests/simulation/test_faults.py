@@ -114,6 +114,7 @@ def test_any_workload_tolerates_what_is_left_of_the_faults_that_a_seed_draws() -
             assert name == "counter" or "clock_jump" not in faults
 
 
+@pytest.mark.long("seeds")
 def test_drawn_seeds_hold() -> None:
     for number in range(300, 300 + 2 * TIMES):
         outcome = play(number, Setting.draw(number))

@@ -33,6 +33,7 @@ def test_a_primitive_holds_under_every_fault(name: str) -> None:
     assert calls > 10 * SEEDS
 
 
+@pytest.mark.long("seeds")
 @pytest.mark.interpreted
 def test_batched_commands_hold_under_every_fault(monkeypatch: pytest.MonkeyPatch) -> None:
     sizes: Counter[int] = Counter()

@@ -188,6 +188,7 @@ def test_invalid_simulate_options_are_refused_with_the_reason(
     assert not printed.out
 
 
+@pytest.mark.long("laboratory")
 def test_many_seeds_end_with_a_summary(capsys: pytest.CaptureFixture[str]) -> None:
     words = ["--workloads", "counter", "--faults", "crash,split", "--fault-ms", "3000", "-w", "jsonl"]
     assert run(["simulate", "--seeds", "4-6", *words]) == 0

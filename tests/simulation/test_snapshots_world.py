@@ -51,6 +51,7 @@ def test_planted_epoch_that_is_used_again_is_noticed(monkeypatch: pytest.MonkeyP
     assert "epoch" in noticed(AWAY, first=502)
 
 
+@pytest.mark.long("seeds")
 def test_storms_of_transfers_lose_nothing() -> None:
     calls = 0
     for seed in range(600, 600 + 2 * TIMES):

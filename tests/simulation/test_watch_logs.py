@@ -21,6 +21,7 @@ def test_every_watch_log_has_every_change_once_and_in_order() -> None:
     assert calls > 10 * SEEDS
 
 
+@pytest.mark.long("seeds")
 def test_watch_logs_are_complete_with_more_nodes_than_replicas() -> None:
     for seed in range(TIMES):
         run_seed(100 + seed, Setting(workloads=SETTING.workloads, nodes=5, groups=3))

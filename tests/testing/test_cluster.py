@@ -161,6 +161,7 @@ PROGRAM = """
 """
 
 
+@pytest.mark.long("faults", but_first=True)
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM])
 def test_nothing_is_left_of_a_program_that_is_ended(number: signal.Signals) -> None:
     with subprocess.Popen(

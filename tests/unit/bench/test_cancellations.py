@@ -101,6 +101,7 @@ async def test_calls_of_lost_sessions_leave_nothing_behind_either(autojump_clock
     assert tally.lost.total() > COUNT // 100
 
 
+@pytest.mark.long("planted-bugs")
 @pytest.mark.interpreted
 async def test_a_planted_element_that_does_not_go_back_is_noticed(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch

@@ -22,6 +22,7 @@ from quorate.ops.nodes.config import Options, settings
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.program import Command
 
+pytestmark = pytest.mark.long("kubernetes")
 CHARTS = Path(__file__).parents[3] / "ops" / "deploy" / "helm"
 VERSIONS = ("1.29", "1.37")
 """Releases of Kubernetes whose schemas the objects must fit."""

@@ -42,6 +42,7 @@ from tests.helpers.devprocess import environment
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
 from tests.helpers.waiting import GUARD_S
 
+pytestmark = pytest.mark.long("kubernetes")
 MAPS = path_of("v1", "configmaps", "default")
 
 

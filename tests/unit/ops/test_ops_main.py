@@ -204,6 +204,7 @@ async def test_an_interrupt_while_the_program_loads_shows_no_traceback() -> None
             await process.wait()
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize(
     ("command", "code"),
     [

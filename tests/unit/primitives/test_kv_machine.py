@@ -211,6 +211,7 @@ class Model:
             self.now.pop(key, None)
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(12))
 def test_every_revision_since_the_compaction_reads_as_it_was(seed: int) -> None:
     rng = random.Random(seed)

@@ -195,6 +195,7 @@ async def test_existing_entries_are_listed_first(m: Map, autojump_clock: MockClo
             m.watch(buffer_bytes=size)  # type: ignore[arg-type]  # what is tried
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(8))
 async def test_listing_and_changes_together_make_the_state(m: Map, seed: int) -> None:
     random = Random(seed)

@@ -74,6 +74,7 @@ class Model:
         assert sorted(kept) == sorted(self.model), "each item is in one block, and no block is forgotten"
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(6))
 def test_a_sequence_behaves_like_a_list(seed: int) -> None:
     random = Random(seed)

@@ -239,6 +239,7 @@ def stay_beside(driver: Driver, ref: Reference, ms: int) -> None:
         driver.pass_ms(50)
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("away_ms", range(2500, 6001, 250))
 @pytest.mark.parametrize("earlier", [1, 3])
 def test_a_slot_that_returns_after_a_long_time_costs_a_lock_only_while_the_clients_row_there_expires(

@@ -40,6 +40,7 @@ def freeze(driver: Driver, node: int) -> None:
     driver.at(ELECTED_MS, elect)
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(4))
 def test_each_of_many_freezes_delays_calls_alike_and_ends_no_lock(seed: int) -> None:
     driver = connected(seed, timeout_ms=3000)

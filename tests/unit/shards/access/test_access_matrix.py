@@ -147,7 +147,7 @@ def test_the_tables_name_every_operation() -> None:
     assert {KIND_NAMES[kind] for kind in allowed} == FRAMES
 
 
-@pytest.mark.long("scenarios", but_first=True)
+@pytest.mark.long("scenarios")
 @pytest.mark.parametrize("user", WITHOUT)
 def test_what_a_user_may_not_read_is_answered_like_nothing(users: Users, user: str) -> None:
     users.enter(user)

@@ -203,3 +203,30 @@ def test_a_watch_never_begins_on_a_closed_connection(users: Users) -> None:
     users.frame(FrameKind.WATCH, encode_watch(request)[HEADER_BYTES:])
     users.run(10)
     assert engine.watches.streams == 0
+
+
+@pytest.mark.parametrize("event", ["nothing", "token ended", "right taken away"])
+def test_an_open_watch_ends_within_five_seconds_after_its_right(
+    users: Users, event: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    token = TOKEN._replace(id=f"watcher{next(users.numbers) % 10}")
+    users.log(
+        role_record("passing", USERS["reader"]), user_record("passing", ["passing"]), token_record(token)
+    )
+    engine = users.node.engine
+    users.enter("passing", token.id)
+    type_, (slot, revision) = next(iter(users.primitives.items()))
+    request = WatchRequest(type_, GROUP, slot, 1, slot, revision, 0, type_, FROM_NOW, 0, b"", 99)
+    users.frame(FrameKind.WATCH, encode_watch(request)[HEADER_BYTES:])
+    users.run(100)
+    assert engine.watches.streams == 1
+    closed: list[int] = []
+    monkeypatch.setattr(users, "close_client", closed.append)
+    changes = {"token ended": [revoke_record(token.id)], "right taken away": [role_record("passing", ())]}
+    users.log(*changes.get(event, ()))  # It takes two seconds.
+    users.run(3000)
+    assert closed == ([] if event == "nothing" else [users.connection])
+    engine.client_closed(users.connection)
+    users.node.wake(0)
+    users.run(10)
+    assert engine.watches.streams == 0

@@ -135,6 +135,7 @@ async def test_the_bytes_of_a_namespace_are_those_of_its_present_content(tmp_pat
         await settles(-1, 300)
 
 
+@pytest.mark.long("scenarios")
 @pytest.mark.usefixtures("counts_soon")
 async def test_a_full_key_space_of_etcd_has_room_once_a_removal_is_compacted(tmp_path: Path) -> None:
     async with one_node(tmp_path) as replica, replica.client() as client:

@@ -221,6 +221,7 @@ def test_nodes_inside_a_program_trace_its_calls_to_the_disk(
         quorate.embedded(tmp_path / "e4", tracing=7)
 
 
+@pytest.mark.long("scenarios")
 @pytest.mark.cluster
 def test_a_command_belongs_to_the_trace_that_its_environment_names(
     node: tuple[str, Path], collector: tuple[str, Any]
