@@ -111,11 +111,13 @@ assert grant.release()
 """
 
 
+@pytest.mark.long("scenarios")
 def test_processes_that_python_did_not_fork_have_sessions_of_their_own(node: Cluster) -> None:
     """uWSGI forks its workers like that."""
     finish(start(node, FORKS_UNSEEN))
 
 
+@pytest.mark.long("scenarios")
 @pytest.mark.parametrize("method", ["fork", "spawn"])
 def test_workers_of_multiprocessing_share_a_global_client(node: Cluster, tmp_path: Path, method: str) -> None:
     program = tmp_path / "program.py"
@@ -226,6 +228,7 @@ sys.stdin.read()
     finish(process)
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize("timeout", [None, 3600])
 def test_an_interrupt_that_another_thread_receives_ends_a_waiting_call(
     node: Cluster, timeout: float | None

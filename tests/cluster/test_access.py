@@ -314,6 +314,7 @@ def test_a_token_that_is_changed_in_its_file_ends_nothing(secured: Secured, tmp_
     trio.run(main)
 
 
+@pytest.mark.long("scenarios")
 def test_clients_without_a_user_are_listed_before_access_control_is_switched_on(secured: Secured) -> None:
     secured.run("access", "off")
 
@@ -342,6 +343,7 @@ def test_the_last_administrator_stays_and_access_control_can_be_switched_off(sec
     wait_until(lambda: command(*get, url=secured.url).returncode == 7)
 
 
+@pytest.mark.long("scenarios")
 def test_a_restore_says_that_revoked_tokens_are_valid_again(secured: Secured, tmp_path: Path) -> None:
     secured.run("snapshot", "save", str(tmp_path / "backup"))
     data = tmp_path / "data"
@@ -352,6 +354,7 @@ def test_a_restore_says_that_revoked_tokens_are_valid_again(secured: Secured, tm
     assert f"`quorate access recover {data}`" in printed
 
 
+@pytest.mark.long("scenarios")
 def test_one_who_is_locked_out_gets_back_in_on_a_nodes_machine(
     secured: Secured, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

@@ -155,6 +155,7 @@ def start_lock_run(
     )  # fmt: skip
 
 
+@pytest.mark.long("scenarios")
 def test_a_terminal_tells_who_holds_a_lock_and_who_waits_for_it(run: Run, node: Node) -> None:
     holder = start_lock_run(node, "wanted", "sh", "-c", "echo held; exec sleep 600")
     waiter = None

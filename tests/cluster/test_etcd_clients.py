@@ -61,6 +61,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         found.stop()
 
 
+@pytest.mark.long("scenarios")
 def test_a_namespace_sees_nothing_of_another(nodes: Nodes) -> None:
     with nodes.client("n1") as here, nodes.client("n2", "billing") as there:
         assert here.ask("Put", key=b"mine", value=b"1")["header"]["revision"] > 1

@@ -76,6 +76,7 @@ def example(url: str, *arguments: str) -> Iterator[Example]:
         running.kill()
 
 
+@pytest.mark.long("scenarios")
 def test_the_service_registry_lists_running_instances(quorate_url: str) -> None:
     with (
         example(quorate_url, "service_registry", "watch") as watcher,
@@ -106,6 +107,7 @@ def test_the_configuration_example_prints_all_settings_and_each_change(quorate_u
         assert follower.line() == "log_level = 7"
 
 
+@pytest.mark.long("scenarios")
 def test_the_rollback_example_goes_back_to_an_earlier_revision(quorate_url: str) -> None:
     def run(*arguments: str) -> tuple[str, str]:
         with example(quorate_url, "rollback", *arguments) as running:
@@ -130,6 +132,7 @@ def test_the_nightly_job_runs_once_at_a_time(quorate_url: str) -> None:
     assert all(second.endswith(" published") for _, second in said)
 
 
+@pytest.mark.long("faults")
 def test_a_killed_worker_loses_no_file_and_a_missing_file_is_put_aside(
     quorate_url: str, quorate_client: quorate.blocking.Client, tmp_path: Path
 ) -> None:
@@ -186,6 +189,7 @@ def test_a_waiting_worker_ends_on_sigterm(quorate_url: str, quorate_client: quor
         assert worker.process.wait(timeout=GUARD_S) == 0
 
 
+@pytest.mark.long("faults")
 def test_a_follower_of_events_goes_on_where_a_killed_one_stopped(
     quorate_url: str, quorate_client: quorate.blocking.Client
 ) -> None:
@@ -301,6 +305,7 @@ def test_programs_share_sites_anew_when_one_joins_or_is_killed(quorate_url: str)
         assert share(one.line(), 1) == sites
 
 
+@pytest.mark.long("scenarios")
 def test_all_see_the_bids_of_an_auction(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     # On a busy computer, the lot would be sold before the last bidder has started.
     rules = (ROOT / "examples/auction_house.py").read_text()

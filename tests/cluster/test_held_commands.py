@@ -107,6 +107,7 @@ def wait_for_queue(run: Run, name: str, waiters: int) -> None:
     wait_until(lambda: run("lock", "waiting", name)[1] == f"{waiters}\n")
 
 
+@pytest.mark.long("faults")
 def test_a_signal_at_any_moment_leaves_no_command_without_its_lock(node: Node) -> None:
     numbers = (signal.SIGHUP, signal.SIGUSR1, signal.SIGHUP, signal.SIGALRM)
     jobs = [Job(node, f"early{at}", UP) for at in range(len(numbers))]
@@ -137,6 +138,7 @@ def test_an_interrupted_wait_leaves_the_queue_at_once(node: Node, run: Run) -> N
     assert not is_held(run, "queue")
 
 
+@pytest.mark.long("faults")
 def test_a_worker_that_a_signal_stops_has_not_failed(node: Node, run: Run) -> None:
     assert run("work-queue", "submit", "stopped", "x", "--attempts", "1")[0] == 0
     for ends in signal.SIGTERM, signal.SIGHUP:
@@ -264,6 +266,7 @@ class Terminal:
         self.process.wait(timeout=GUARD_S)
 
 
+@pytest.mark.long("scenarios")
 def test_at_a_terminal_passwords_and_job_control_work_and_the_lock_is_kept(node: Node, run: Run) -> None:
     terminal = Terminal(node)
     try:

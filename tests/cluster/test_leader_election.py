@@ -139,6 +139,7 @@ def test_when_the_leading_member_is_killed_another_one_leads(tmp_path: Path) -> 
         wait_until(has_one_leader, state=lambda: running.said.queue)
 
 
+@pytest.mark.long("faults")
 def test_the_same_as_clients_of_a_cluster(node: Node) -> None:
     with contest({name: ["--url", node.url] for name in ("a", "b")}) as running:
         print_gaps("clients", killed_time_and_again(running, min(KILLS, 3)))

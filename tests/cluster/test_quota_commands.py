@@ -50,6 +50,7 @@ def stop_counting(monkeypatch: pytest.MonkeyPatch) -> None:
     wait_until(lambda: len(stopped) == 3)
 
 
+@pytest.mark.long("scenarios")
 def test_a_quota_holds_on_all_nodes(url: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert app.run(["--url", url, "quota", "set", "shop", "--keys", "50"]) == 0
     with connect(url, namespace="shop", session_timeout=GUARD_S) as client:

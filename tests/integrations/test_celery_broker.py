@@ -271,6 +271,7 @@ def test_topics_match_by_the_rules_of_amqp(pattern: str, yes: list[str], no: lis
     assert [key for key in (*yes, *no) if matches("topic", pattern, key)] == yes
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize("exclusive", [False, True])
 @pytest.mark.parametrize(
     ("kind", "expected"), [("direct", ["a/b.*"]), ("topic", ["a/b.c", "a/b.*"]), ("fanout", None)]

@@ -99,7 +99,7 @@ def results(sent: list[Any]) -> list[Any]:
     return [result.get(timeout=GUARD_S) for result in sent]
 
 
-@pytest.mark.long("scenarios", but_first=True)
+@pytest.mark.long("scenarios")
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo"])
 def test_each_pool_runs_tasks_obeys_commands_and_ends_with_all_acknowledged(
     app: Any, start: Start, pool: str, quorate_client: quorate.blocking.Client, quorate_url: str,

@@ -88,6 +88,7 @@ def test_durations_are_recorded_only_for_files_that_exist() -> None:
     assert [file for file in recorded if not (ROOT / file).is_file()] == []
 
 
+@pytest.mark.long("laboratory")
 @pytest.mark.skipif(not compiled.IS_COMPILED, reason="the core is not compiled here")
 def test_one_summary_has_the_results_of_the_wheel_and_of_the_sources(tmp_path: Path) -> None:
     (tmp_path / "test_sample.py").write_text(SAMPLE)

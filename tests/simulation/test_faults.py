@@ -50,6 +50,7 @@ def test_a_death_at_any_failpoint_loses_nothing(point: str) -> None:
     assert run_seed(1, PLAIN, plan=plan).cluster.failpoints.struck[point] > 0
 
 
+@pytest.mark.long("faults")
 def test_a_death_during_a_snapshot_loses_nothing() -> None:
     struck = 0
     for seed in (510, 511):

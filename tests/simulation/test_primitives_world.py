@@ -67,6 +67,7 @@ def test_batched_commands_hold_under_every_fault(monkeypatch: pytest.MonkeyPatch
     assert refused
 
 
+@pytest.mark.long("seeds")
 def test_all_primitives_hold_together() -> None:
     names = ("value", "set", "queue", "list", "election", "key", "presence", "counter")
     for seed in range(100, 100 + TIMES):

@@ -71,6 +71,7 @@ VANISHING = (Fault(2500, "client", 0, {"pick": 1, "how": "die", "length_ms": 300
 """A client's computer dies without notice."""
 
 
+@pytest.mark.long("faults")
 def test_a_client_whose_machine_vanished_is_disconnected() -> None:
     assert run_seed(1, Setting(groups=1, fault_ms=3000), plan=VANISHING).ended_ms > 40_000
 

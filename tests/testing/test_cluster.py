@@ -44,6 +44,7 @@ async def answers(node: Node, seconds: float) -> bool:
     return False
 
 
+@pytest.mark.long("faults", but_first=True)
 @pytest.mark.parametrize("fault", [Node.kill, Node.stop, Node.freeze, Node.cut_off])
 async def test_a_program_goes_on_without_one_node_and_with_it_again(
     healthy: Cluster, fault: Callable[[Node], object]

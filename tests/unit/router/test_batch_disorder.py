@@ -139,6 +139,7 @@ class Disorder:
         assert revisions == sorted(set(revisions))
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_answers_match_effects_under_random_faults(seed: int) -> None:
     run = Disorder(seed)

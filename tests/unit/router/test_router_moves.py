@@ -512,6 +512,7 @@ def test_watches_go_on_behind_the_last_event_when_slots_move(seed: int) -> None:
         assert sorted(seen) == sorted(made)
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(4 * TIMES))
 def test_each_command_counts_once_whatever_moves_and_fails(seed: int) -> None:
     cluster = MovingCluster()
@@ -638,6 +639,7 @@ def count_while_slots_move(driver: Driver, seed: int, calm_ms: int) -> int:
     return len(errors)
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(10 * TIMES))
 def test_a_new_client_loses_nothing_while_the_slots_of_its_first_commands_move(seed: int) -> None:
     driver = Driver(MovingCluster(cells=6), seed=seed, delay_ms=(1, 8))
@@ -646,6 +648,7 @@ def test_a_new_client_loses_nothing_while_the_slots_of_its_first_commands_move(s
     assert all(lease.clock.is_alive(driver.now_ms) for _, lease in held) and not driver.lost
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(4 * TIMES))
 def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_expired(seed: int) -> None:
     settings = SessionSettings(timeout_ms=1500, idle_ms=400)

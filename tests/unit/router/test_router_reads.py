@@ -172,6 +172,7 @@ def test_a_read_creates_no_primitive() -> None:
     assert driver.wait(driver.query(counter("nobody"), CounterQuery.GET, [], read=SEQUENTIAL)) == [None]
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(20 * TIMES))
 def test_a_client_never_reads_older_state_whichever_replica_answers(seed: int) -> None:
     """Two clients exchange positions while leaders change, replicas lag and connections break."""
@@ -220,6 +221,7 @@ def value_revision(answer: Answer | None) -> int:
     return int.from_bytes(answer.result[:8], "big")
 
 
+@pytest.mark.long("seeds", but_first=True)
 def test_a_client_never_reads_older_state_after_a_slot_moved_to_another_group() -> None:
     cluster = ModelCluster(groups=2)
     driver = connected(cluster)

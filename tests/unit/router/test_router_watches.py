@@ -468,6 +468,7 @@ FAULTS: list[Callable[[random.Random, ModelCluster, Driver], None]] = [
 ]
 
 
+@pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(15 * TIMES))
 def test_under_faults_every_watch_gets_each_change_once_and_in_order(seed: int) -> None:
     cluster = ModelCluster(groups=2)

@@ -158,6 +158,7 @@ def test_what_a_user_may_not_read_is_answered_like_nothing(users: Users, user: s
             assert code == Code.UNKNOWN_PRIMITIVE, (type_, op, primitive)
 
 
+@pytest.mark.long("scenarios", but_first=True)
 @pytest.mark.parametrize("right", [READ, WRITE])
 def test_every_operation_is_served_with_its_right_and_refused_with_a_lower_one(
     users: Users, right: int
