@@ -18,7 +18,6 @@ from quorate.primitives.holding import Held
 from quorate.primitives.kv import TransactionResult
 from quorate.primitives.read_write_lock import WriteGrant
 from quorate.primitives.records import Read
-from quorate.primitives.together import SEPARATOR
 from quorate.primitives.watching import Watch
 from quorate.primitives.work_queue import Task
 from quorate.router.client.openers import Openers
@@ -85,7 +84,7 @@ class RecordingClient(Openers):
     def recorded(self, handle: Handle, permits: int | None = None) -> Handle:
         """The handle, or one in its place that records its calls. ``permits``: those that a semaphore is
         created with. Primitives that lie together are one object, whose workload calls :meth:`record`."""
-        if handle.name.partition("/")[0] not in self._names or SEPARATOR in handle.name:
+        if handle.name.partition("/")[0] not in self._names or handle.together is not None:
             return handle
         return cast(Handle, _RecordedHandle(self, handle, {} if permits is None else {"permits": permits}))
 

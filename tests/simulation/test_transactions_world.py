@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from quorate.bench.workloads.transactions import TransactionWorkload
-from quorate.bench.world.outcomes import judge, search
+from quorate.bench.world.outcomes import judge, play, search
 from quorate.bench.world.run import World
 from quorate.bench.world.setting import Setting
 from quorate.primitives.host.catalog import CatalogOp
@@ -81,3 +81,9 @@ def test_planted_bugs_in_transactions_are_noticed(
 ) -> None:
     plant(monkeypatch, bug)
     assert said in first_violation(lambda seed: judge(seed, CALM), range(10))
+
+
+def test_a_primitive_that_lies_together_is_not_taken_for_another_workloads_of_its_name() -> None:
+    """Both workloads have a set called "tags"."""
+    outcome = play(1, Setting(workloads=("set", "transactions"), faults=(), fault_ms=500))
+    assert outcome.violation is None
