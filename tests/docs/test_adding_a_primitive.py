@@ -69,6 +69,7 @@ def test_the_type_lacks_nothing(copy: Path) -> None:
         "tests/docs/test_protocol_vectors.py", "-k", "every")  # fmt: skip
 
 
+@pytest.mark.cluster
 def test_a_program_uses_it_at_a_real_node(copy: Path) -> None:
     (program,) = (text for kind, _, text in BLOCK.findall(PAGE) if kind == "run")
     (copy / "program.py").write_text(program)

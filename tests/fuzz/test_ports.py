@@ -16,7 +16,7 @@ import pytest
 from tests.fuzz.ports import nodes, run_batch
 from tests.helpers.chance import SEED
 
-pytestmark = pytest.mark.long("faults")
+pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 SECONDS: Final = float(os.environ.get("QUORATE_NONSENSE_SECONDS", "0"))
 FIRST_SEED: Final = int(os.environ.get("QUORATE_NONSENSE_SEED", SEED + 1))
 

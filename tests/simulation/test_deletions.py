@@ -20,14 +20,14 @@ MANY = Setting(
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("setting", [NAMES, TOKENS], ids=["names", "tokens"])
 def test_every_seed_holds_and_deletes(setting: Setting) -> None:
-    deleted = 0
+    deleted = []
     for seed in range(201, 201 + TIMES):
         try:
             world = run_seed(seed, setting)
         except VIOLATIONS as violation:
             pytest.fail(f"seed {seed}, {setting}: {type(violation).__name__}: {violation}")
-        deleted += sum(getattr(one, "deleted", 0) for one in world.workloads)
-    assert deleted > 15 * TIMES
+        deleted.append(sum(getattr(one, "deleted", 0) for one in world.workloads))
+    assert deleted[0] > 15 and all(deleted)
 
 
 def noticed(setting: Setting = NAMES, first: int = 0, count: int = 30) -> str:

@@ -72,6 +72,7 @@ async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
                 assert grant.token >> INCARNATION_SHIFT > token >> INCARNATION_SHIFT == 0
 
 
+@pytest.mark.cluster
 @pytest.mark.long("faults")
 @pytest.mark.interpreted
 @pytest.mark.parametrize("copies", [2, 3])
