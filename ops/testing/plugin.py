@@ -5,7 +5,9 @@ pytest loads this module whenever quorate is installed, so everything else is im
 
 from __future__ import annotations
 
+import hashlib
 import inspect
+import os
 import re
 import secrets
 from collections.abc import AsyncIterator, Generator, Iterator
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
     from quorate.router.client.client import Client
 
 _NAME_LENGTH: Final = 64
+_RUNS: Final = pytest.StashKey[int]()
 
 
 @pytest.fixture(scope="session")
@@ -34,8 +37,15 @@ def quorate_cluster() -> Iterator[Cluster]:
 @pytest.fixture
 def quorate_namespace(request: pytest.FixtureRequest) -> str:
     """A namespace of the test's own."""
-    name = re.sub(r"[^\w.-]+", "-", request.node.name, flags=re.ASCII)[:_NAME_LENGTH]
-    return f"{name}-{secrets.token_hex(4)}"
+    from quorate.shards.process.config import SALT_VARIABLE
+
+    test = request.node
+    name = re.sub(r"[^\w.-]+", "-", test.name, flags=re.ASCII)[:_NAME_LENGTH]
+    if not os.environ.get(SALT_VARIABLE, "").strip():
+        return f"{name}-{secrets.token_hex(4)}"
+    # The namespace decides where names lie, too. A test that a plugin runs again still needs a new one.
+    runs = test.stash[_RUNS] = test.stash.get(_RUNS, 0) + 1
+    return f"{name}-{hashlib.sha256(f'{runs} {test.nodeid}'.encode()).hexdigest()[:8]}"
 
 
 @pytest.fixture
