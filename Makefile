@@ -6,7 +6,9 @@
 #                                     takes at most 8 minutes on two processors, after installing and compiling
 #   make test ARGS="tests/unit -x"    the tests that these arguments to pytest name, long ones too, on the sources
 #   make test-long                    the other tests, and more seeds; takes less than an hour
-#   make test-long PART=releases      only these parts, with commas; docs/testing.md lists them
+#   make test-long PART=releases      only these parts, with commas; docs/testing.md lists them. Takes ARGS, too
+#   make test RECORD=1                also record how long each file takes; the same for test-long
+#   make lint                         ruff and mypy
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
 #   make test-fast                    those of `make test` that run on the compiled wheel; takes ARGS, too
@@ -46,17 +48,23 @@ export PYTHONDONTWRITEBYTECODE :=
 
 # Workers run whole files, the longest first (tests/parts.py). There are two more than processors, since tests of
 # real processes often wait.
-WORKERS = --dist loadfile --no-loadscope-reorder --tx $$(($$(getconf _NPROCESSORS_ONLN) + 2))\*popen
-PART = long
+WORKERS = --dist loadfile --no-loadscope-reorder --max-worker-restart=0 \
+	--tx $$(($$(getconf _NPROCESSORS_ONLN) + 2))\*popen
+PART ?= long
+RECORDING = $(if $(filter 1,$(RECORD)),--record-durations)
+# With exec, a TERM to make reaches pytest. Sets have the same order in each run.
+ON_SOURCES = exec env PYTHONHASHSEED=0 $(BIN)/python -m pytest
+ON_WHEEL = exec env PYTHONHASHSEED=0 $(FAST)/bin/python -P tests/compiled.py
+COMPILER := $(shell command -v "$(firstword $(CC) cc)")
 
-# Tests run as users have Quorate: on the compiled wheel. More workers run on the sources what the wheel cannot.
-ifneq ($(shell command -v "$${CC:-cc}"),)
+# Tests run as users have Quorate: on the compiled wheel. One more worker runs on the sources what the wheel cannot.
+ifneq ($(COMPILER),)
 TESTED := $(FAST)/.installed
-RUN_TESTS = $(FAST)/bin/python -P tests/compiled.py $(WORKERS) --tx popen//python=$(BIN)/python
+RUN_TESTS = $(ON_WHEEL) $(WORKERS) --tx popen//python=$(BIN)/python
 else
 TESTED := install-dev
 RUN_TESTS = echo 'make: no C compiler, so the tests run on the sources alone; install gcc to test the wheel, too'; \
-	$(BIN)/python -m pytest $(WORKERS)
+	$(ON_SOURCES) $(WORKERS)
 endif
 
 help:
@@ -66,24 +74,25 @@ dev: install
 	@$(BIN)/quorate dev $(or $(ARGS),--groups 16)
 
 tell-time:
+	@test "$(origin PART)" != "command line" || { echo "make: only make test-long takes PART" >&2; exit 2; }
 	@echo 'make: on two processors, installing and compiling take about 4 minutes, and the tests at most 8'
 
 # `install-test` prepares `test`, and may run with --jobs.
 ifdef ARGS
 install-test: install-dev
 test: install-dev
-	$(BIN)/python -m pytest $(ARGS)
+	$(ON_SOURCES) $(ARGS)
 else
 install-test: $(TESTED)
 test: tell-time $(TESTED)
-	$(RUN_TESTS) --part quick $(if $(RECORD),--record-durations)
+	$(RUN_TESTS) --part=quick $(RECORDING)
 endif
 
 # With another seed than `make test`, three times as many seeds, and the reason of each skip.
 test-long: export QUORATE_TEST_SEED ?= 1
 test-long: export QUORATE_TEST_TIMES ?= 3
 test-long: $(TESTED)
-	$(RUN_TESTS) -rfEs --part $(PART) $(if $(RECORD),--record-durations) $(ARGS)
+	$(RUN_TESTS) -rfEs --part='$(PART)' $(RECORDING) $(ARGS)
 
 # For production: `pip install` takes it on any Linux with the same version of Python. With PGO=1 gcc compiles it twice,
 # the second time by a profile of the first.
@@ -95,7 +104,7 @@ fast: $(FAST)/.installed
 	@echo 'use it like .venv: $(FAST)/bin/quorate dev --groups 16'
 
 test-fast: $(FAST)/.installed
-	$(FAST)/bin/python -P tests/compiled.py $(or $(ARGS),$(WORKERS) --part quick)
+	$(ON_WHEEL) $(or $(ARGS),$(WORKERS) --part=quick)
 
 lint: install-dev
 	$(BIN)/ruff check .
@@ -129,7 +138,7 @@ $(VENV)/.installed-dev: requirements/dev.lock $(VENV)/.installed
 	@touch $@
 
 $(WHEEL): $(SOURCES) setup.py pyproject.toml | $(VENV)/.installed-dev
-	@command -v "$${CC:-cc}" >/dev/null || { echo "make: no C compiler: install gcc, or set CC" >&2; exit 1; }
+	@test -n "$(COMPILER)" || { echo "make: no C compiler: install gcc, or set CC" >&2; exit 1; }
 	rm -rf build dist
 	QUORATE_COMPILE=1 QUORATE_PGO=$(PGO) $(BIN)/python -m pip wheel --quiet --disable-pip-version-check --no-index \
 		--no-deps --no-build-isolation --wheel-dir build .

@@ -3,7 +3,7 @@
 Tests marked ``interpreted`` replace a part of the core, or call it with stand-ins, which compiled code does
 not allow. They run in workers with the interpreter of an editable installation, if the arguments name one::
 
-    --tx 4*popen --tx popen//python=.venv/bin/python --dist loadfile
+    --tx 4*popen --tx popen//python=.venv/bin/python --dist loadfile --max-worker-restart=0
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ IS_COMPILED: Final = find_spec("quorate__mypyc") is not None
 _ROOT: Final = Path(__file__).parents[1]
 _OPTIONS: Final = [
     # The checkout comes after the installed packages, and this module checks that.
-    "--override-ini=pythonpath=", "-p", "tests.compiled", "--max-worker-restart=0",
+    "--override-ini=pythonpath=", "-p", "tests.compiled",
 ]  # fmt: skip
 
 
@@ -33,11 +33,11 @@ def pytest_configure(config: pytest.Config) -> None:
     """Chooses the files that a worker imports, and lets each worker begin with another one. The first import
     compiles a file, which takes most of the time before the first test, and the others find the bytecode."""
     worker: dict[str, Any] | None = getattr(config, "workerinput", None)
-    if worker is None or any("::" in place for place in config.args):
+    is_narrowed = config.getoption("ignore") or config.getoption("ignore_glob")
+    if worker is None or config.args_source is not config.ArgsSource.TESTPATHS or is_narrowed:
         return
-    places = [Path(place).absolute() for place in config.args]
-    found = {file for place in places for file in (place.rglob("test_*.py") if place.is_dir() else [place])}
-    files = [file for file in sorted(found) if IS_COMPILED or has_interpreted_tests(file)]
+    found = sorted((_ROOT / "tests").rglob("test_*.py"))
+    files = [file for file in found if IS_COMPILED or has_interpreted_tests(file)]
     first = len(files) * int(worker["workerid"].removeprefix("gw")) // worker["workercount"]
     config.args = [str(file) for file in (*files[first:], *files[:first])]
 
@@ -47,8 +47,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     def is_ours(item: pytest.Item) -> bool:
         return (item.get_closest_marker("interpreted") is None) is IS_COMPILED
 
-    config.hook.pytest_deselected(items=[item for item in items if not is_ours(item)])
+    others = [item for item in items if not is_ours(item)]
+    for file in {item.path for item in others}:
+        if IS_COMPILED and not has_interpreted_tests(file):
+            raise pytest.UsageError(f"{file}: write pytest.mark.interpreted, or no worker finds these tests")
+    config.hook.pytest_deselected(items=others)
     items[:] = filter(is_ours, items)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if not any("python=" in spec for spec in config.getoption("tx")):
+        terminalreporter.write_line('tests marked interpreted were left out; make test ARGS="…" runs them')
 
 
 def pytest_collection_finish() -> None:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
@@ -28,22 +28,26 @@ def parts_of(item: pytest.Item) -> set[str]:
     if mark is not None:
         if len(mark.args) != 1 or mark.args[0] not in LONG:
             raise pytest.UsageError(f"{item.nodeid}: the mark long needs one of {LONG}, not {mark.args}")
-        is_first = case is not None and not any(case.indices.values())
-        if not (is_first and mark.kwargs.get("but_first")):
+        if mark.kwargs and (mark.kwargs != {"but_first": True} or case is None):
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark long takes only but_first=True, and only with parametrize"
+            )
+        if not mark.kwargs or any(case.indices.values()):
             return {mark.args[0]}
     return {QUICK, "seeds"} if hasattr(getattr(item, "module", None), "TIMES") else {QUICK}
 
 
 def named_parts(text: str) -> set[str]:
     """The parts that a value of ``--part`` names."""
-    names = {part for name in text.split(",") for part in (LONG if name == "long" else [name])}
+    words = text.replace(",", " ").split() or [text]
+    names = {part for name in words for part in (LONG if name == "long" else [name])}
     for name in names - {QUICK, *LONG}:
         raise pytest.UsageError(f"there is no part {name!r}; choose among {', '.join((QUICK, *LONG))}")
     return names
 
 
 def _chosen_parts(config: pytest.Config) -> set[str]:
-    return named_parts(config.getoption("part") or f"{QUICK},long")
+    return named_parts(config.getoption("part"))
 
 
 def _command(config: pytest.Config) -> str:
@@ -55,8 +59,9 @@ def _file(node_id: str) -> str:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--part", help=f"only these parts, with commas: {QUICK}, long, {', '.join(LONG)}")
-    parser.addoption("--record-durations", action="store_true", help=f"write {DURATIONS.name} anew")
+    known = ", ".join((QUICK, "long", *LONG))
+    parser.addoption("--part", default=f"{QUICK},long", help=f"only these parts, with commas: {known}")
+    parser.addoption("--record-durations", action="store_true", help=f"update {DURATIONS.name}")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -75,8 +80,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = sorted(kept, key=lambda item: (-seconds.get(_file(item.nodeid), 0), item.path))
 
 
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node: Any, error: object) -> None:
+    """Fails the run. xdist alone ends with code 0 if a worker dies while it imports the tests."""
+    if error is not None:
+        node.config.pluginmanager.getplugin("session").testsfailed += 1
+
+
 class _Recorder:
-    """Replaces the durations of the command that runs."""
+    """Updates the durations of the files that run, if all tests pass."""
 
     def __init__(self) -> None:
         self._seconds: Final[Counter[str]] = Counter()
@@ -84,8 +96,13 @@ class _Recorder:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._seconds[_file(report.nodeid)] += report.duration
 
-    def pytest_sessionfinish(self, session: pytest.Session) -> None:
-        recorded = json.loads(DURATIONS.read_text())
-        found = sorted(self._seconds.items())
-        recorded[_command(session.config)] = {file: round(seconds) for file, seconds in found if seconds > 1}
+    def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
+        if exitstatus != pytest.ExitCode.OK:
+            return
+        recorded, command = json.loads(DURATIONS.read_text()), _command(session.config)
+        found = recorded[command] | {file: round(seconds) for file, seconds in self._seconds.items()}
+        recorded[command] = {
+            file: seconds for file, seconds in sorted(found.items())
+            if seconds > 1 and (session.config.rootpath / file).is_file()
+        }  # fmt: skip
         DURATIONS.write_text(json.dumps(recorded, indent=1) + "\n")

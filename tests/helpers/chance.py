@@ -9,7 +9,15 @@ from __future__ import annotations
 import os
 from typing import Final
 
-SEED: Final = int(os.environ.get("QUORATE_TEST_SEED", "0"))
+
+def _number(variable: str, lowest: int) -> int:
+    text = os.environ.get(variable, "").strip() or str(lowest)
+    if not (text.isdecimal() and lowest <= int(text) < 10**9):
+        raise SystemExit(f"{variable}={text}: expected a whole number from {lowest}, of at most nine digits")
+    return int(text)
+
+
+SEED: Final = _number("QUORATE_TEST_SEED", 0)
 """Every test and helper process that needs random numbers derives them from this or from a seed of its own.
 The report of a failed test shows it."""
-TIMES: Final = int(os.environ.get("QUORATE_TEST_TIMES", "1"))
+TIMES: Final = _number("QUORATE_TEST_TIMES", 1)

@@ -48,7 +48,7 @@ def test_cases(case):
 
 def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
     """Runs a command as from a shell, whatever make and pytest run this test."""
-    outer = ("MAKE", "MFLAGS", "ARGS", "PYTEST_")
+    outer = ("MAKE", "MFLAGS", "ARGS", "PART", "PYTEST_")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(outer)}
     return subprocess.run(
         command, cwd=ROOT, env=environment, capture_output=True, text=True, timeout=5 * GUARD_S, check=False
@@ -56,7 +56,7 @@ def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
 
 
 def parts_run_by(target: str) -> set[str]:
-    (text,) = re.findall(r"--part (\S+)", run("make", "--dry-run", target).stdout)
+    (text,) = re.findall(r"--part='?(\w+)", run("make", "--dry-run", target).stdout)
     return named_parts(text)
 
 
@@ -88,16 +88,43 @@ def test_durations_are_recorded_only_for_files_that_exist() -> None:
     assert [file for file in recorded if not (ROOT / file).is_file()] == []
 
 
-@pytest.mark.long("laboratory")
-@pytest.mark.skipif(not compiled.IS_COMPILED, reason="the core is not compiled here")
-def test_one_summary_has_the_results_of_the_wheel_and_of_the_sources(tmp_path: Path) -> None:
-    (tmp_path / "test_sample.py").write_text(SAMPLE)
-    (tmp_path / "pytest.ini").write_text("[pytest]\nmarkers =\n  interpreted\n  long\n")
-    done = run(
+def run_sample(folder: Path, text: str) -> subprocess.CompletedProcess[str]:
+    """Runs one file as ``make test`` runs all, with one worker of each kind."""
+    if not compiled.IS_COMPILED:
+        pytest.skip("the core is not compiled here")
+    (folder / "test_sample.py").write_text(text)
+    (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n  interpreted\n  long\n")
+    return run(
         sys.executable, "-P", compiled.__file__, "-p", "tests.parts", "-p", "tests.seeding", "--part", QUICK,
-        "--dist=loadfile", "--tx=popen", f"--tx=popen//python={ROOT}/.venv/bin/python", tmp_path,
+        "--dist=loadfile", "--max-worker-restart=0", "--tx=popen",
+        f"--tx=popen//python={ROOT}/.venv/bin/python", folder,
     )  # fmt: skip
+
+
+@pytest.mark.long("laboratory")
+def test_one_summary_has_the_results_of_the_wheel_and_of_the_sources(tmp_path: Path) -> None:
+    done = run_sample(tmp_path, SAMPLE)
     assert done.returncode == 1, done.stdout + done.stderr
     assert re.findall(r"\d+ failed.*passed", done.stdout) == ["1 failed, 2 passed"]
     assert "AssertionError: it runs on the sources" in done.stdout
-    assert "QUORATE_TEST_SEED=" in done.stdout
+    assert re.search(r"QUORATE_TEST_SEED=.* make test ARGS=.*::test_on_the_sources", done.stdout)
+
+
+@pytest.mark.long("laboratory")
+@pytest.mark.parametrize("is_compiled", [True, False])
+def test_a_worker_that_dies_while_it_imports_fails_the_run(tmp_path: Path, is_compiled: bool) -> None:
+    done = run_sample(tmp_path, f"{SAMPLE}\nif IS_COMPILED is {is_compiled}: __import__('os')._exit(1)")
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert "node down" in done.stdout
+
+
+@pytest.mark.long("laboratory")
+@pytest.mark.parametrize(("mark", "message"), [
+    ("getattr(pytest.mark, 'interpreted')", "write pytest.mark.interpreted"),
+    ("pytest.mark.long('slow')", "the mark long needs one of"),
+    ("pytest.mark.long('faults', but_first=True)", "only with parametrize"),
+])  # fmt: skip
+def test_a_mark_that_would_hide_a_test_fails_the_run(tmp_path: Path, mark: str, message: str) -> None:
+    done = run_sample(tmp_path, f"import pytest\n@{mark}\ndef test_hidden(): pass")
+    assert done.returncode != 0
+    assert message in done.stdout + done.stderr

@@ -17,7 +17,6 @@ from tests.helpers.router_server import serving, until
 from tests.helpers.waiting import GUARD_S
 
 
-@pytest.mark.long("scenarios", but_first=True)
 @both_loops
 async def test_a_lock_that_is_granted_after_its_slot_moved_reaches_a_busy_client(
     monkeypatch: pytest.MonkeyPatch,

@@ -221,7 +221,6 @@ def value_revision(answer: Answer | None) -> int:
     return int.from_bytes(answer.result[:8], "big")
 
 
-@pytest.mark.long("seeds", but_first=True)
 def test_a_client_never_reads_older_state_after_a_slot_moved_to_another_group() -> None:
     cluster = ModelCluster(groups=2)
     driver = connected(cluster)
