@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from quorate.router.client.client import Client
 
 _NAME_LENGTH: Final = 64
-_RUNS: Final = pytest.StashKey[int]()
+_RUNS: Final = pytest.StashKey[dict[str, int]]()
+"""How often each test has got a namespace."""
 
 
 @pytest.fixture(scope="session")
@@ -43,8 +44,9 @@ def quorate_namespace(request: pytest.FixtureRequest) -> str:
     name = re.sub(r"[^\w.-]+", "-", test.name, flags=re.ASCII)[:_NAME_LENGTH]
     if not os.environ.get(SALT_VARIABLE, "").strip():
         return f"{name}-{secrets.token_hex(4)}"
-    # The namespace decides where names lie, too. A test that a plugin runs again still needs a new one.
-    runs = test.stash[_RUNS] = test.stash.get(_RUNS, 0) + 1
+    # The namespace decides where names lie, too. A test that runs a second time still needs a new one.
+    so_far = request.config.stash.setdefault(_RUNS, {})
+    runs = so_far[test.nodeid] = so_far.get(test.nodeid, 0) + 1
     return f"{name}-{hashlib.sha256(f'{runs} {test.nodeid}'.encode()).hexdigest()[:8]}"
 
 

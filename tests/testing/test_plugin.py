@@ -103,17 +103,18 @@ def test_without_its_fixtures_pytest_loads_neither_client_nor_node(tmp_path: Pat
 
 @pytest.mark.long("scenarios")
 def test_a_test_has_the_same_namespace_in_each_run_only_with_a_chosen_salt(tmp_path: Path) -> None:
-    for name in ("test_one.py", "test_other.py"):
+    files = ("test_one.py", "test_other.py", "test_one.py")
+    for name in files:
         (tmp_path / name).write_text("def test_it(quorate_namespace): print('in', quorate_namespace)")
 
     def namespaces(salt: str) -> list[str]:
         done = subprocess.run(
-            [sys.executable, "-m", "pytest", "-s", *OPTIONS], cwd=tmp_path,
+            [sys.executable, "-m", "pytest", "-s", *OPTIONS, "--keep-duplicates", *files], cwd=tmp_path,
             env=environment(QUORATE_SALT=salt), capture_output=True, text=True, timeout=GUARD_S, check=True,
         )  # fmt: skip
         return re.findall(r"in (test_it-\w+)", done.stdout)
 
     chosen = namespaces("7")
-    assert len(set(chosen)) == 2
+    assert len(set(chosen)) == 3
     assert namespaces("7") == chosen
     assert not set(namespaces("")) & set(namespaces(""))
