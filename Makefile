@@ -52,6 +52,12 @@ WORKERS = --dist loadfile --no-loadscope-reorder --max-worker-restart=0 \
 	--tx $$(($$(getconf _NPROCESSORS_ONLN) + 2))\*popen
 PART ?= long
 RECORDING = $(if $(filter 1,$(RECORD)),--record-durations)
+ifeq ($(origin PART)$(filter test-long,$(MAKECMDGOALS)),command line)
+$(error only make test-long takes PART)
+endif
+ifneq ($(and $(RECORDING),$(ARGS)),)
+$(error RECORD=1 records whole files, so it takes no ARGS)
+endif
 # With exec, a TERM to make reaches pytest. Sets have the same order in each run.
 ON_SOURCES = exec env PYTHONHASHSEED=0 $(BIN)/python -m pytest
 ON_WHEEL = exec env PYTHONHASHSEED=0 $(FAST)/bin/python -P tests/compiled.py
@@ -74,7 +80,6 @@ dev: install
 	@$(BIN)/quorate dev $(or $(ARGS),--groups 16)
 
 tell-time:
-	@test "$(origin PART)" != "command line" || { echo "make: only make test-long takes PART" >&2; exit 2; }
 	@echo 'make: on two processors, installing and compiling take about 4 minutes, and the tests at most 8'
 
 # `install-test` prepares `test`, and may run with --jobs.

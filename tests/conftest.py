@@ -16,7 +16,7 @@ from tests.helpers.devprocess import Run, quorate
 if TYPE_CHECKING:
     from quorate.testing import Node
 
-pytest_plugins = ["tests.parts", "tests.seeding", "tests.time_limit"]
+pytest_plugins = ["tests.completeness", "tests.parts", "tests.seeding", "tests.time_limit"]
 
 for _number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT):
     if signal.getsignal(_number) is signal.SIG_IGN:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
@@ -80,13 +80,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = sorted(kept, key=lambda item: (-seconds.get(_file(item.nodeid), 0), item.path))
 
 
-@pytest.hookimpl(optionalhook=True)
-def pytest_testnodedown(node: Any, error: object) -> None:
-    """Fails the run. xdist alone ends with code 0 if a worker dies while it imports the tests."""
-    if error is not None:
-        node.config.pluginmanager.getplugin("session").testsfailed += 1
-
-
 class _Recorder:
     """Updates the durations of the files that run, if all tests pass."""
 
@@ -96,8 +89,8 @@ class _Recorder:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         self._seconds[_file(report.nodeid)] += report.duration
 
-    def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
-        if exitstatus != pytest.ExitCode.OK:
+    def pytest_sessionfinish(self, session: pytest.Session) -> None:
+        if session.exitstatus != pytest.ExitCode.OK:
             return
         recorded, command = json.loads(DURATIONS.read_text()), _command(session.config)
         found = recorded[command] | {file: round(seconds) for file, seconds in self._seconds.items()}

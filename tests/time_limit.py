@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import faulthandler
-import os
 import signal
 import sys
 from collections.abc import Iterator
@@ -13,7 +12,9 @@ from typing import Final
 import pytest
 import trio
 
-SECONDS: Final = int(os.environ.get("QUORATE_TEST_SECONDS", "600"))
+from tests.helpers.chance import setting
+
+SECONDS: Final = setting("QUORATE_TEST_SECONDS", 600)
 """By default several times what the longest test takes on a slow computer."""
 _END_SECONDS: Final = 30
 """If the end of the test hangs, too, that is ended after this time."""

@@ -10,14 +10,15 @@ import os
 from typing import Final
 
 
-def _number(variable: str, lowest: int) -> int:
-    text = os.environ.get(variable, "").strip() or str(lowest)
+def setting(variable: str, default: int, lowest: int = 1) -> int:
+    """The whole number in an environment variable. Ends the program if it is malformed."""
+    text = os.environ.get(variable, "").strip() or str(default)
     if not (text.isdecimal() and lowest <= int(text) < 10**9):
         raise SystemExit(f"{variable}={text}: expected a whole number from {lowest}, of at most nine digits")
     return int(text)
 
 
-SEED: Final = _number("QUORATE_TEST_SEED", 0)
+SEED: Final = setting("QUORATE_TEST_SEED", 0, lowest=0)
 """Every test and helper process that needs random numbers derives them from this or from a seed of its own.
 The report of a failed test shows it."""
-TIMES: Final = _number("QUORATE_TEST_TIMES", 1)
+TIMES: Final = setting("QUORATE_TEST_TIMES", 1)

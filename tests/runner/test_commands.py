@@ -96,7 +96,7 @@ def run_sample(folder: Path, text: str) -> subprocess.CompletedProcess[str]:
     (folder / "pytest.ini").write_text("[pytest]\nmarkers =\n  interpreted\n  long\n")
     return run(
         sys.executable, "-P", compiled.__file__, "-p", "tests.parts", "-p", "tests.seeding", "--part", QUICK,
-        "--dist=loadfile", "--max-worker-restart=0", "--tx=popen",
+        "-p", "tests.completeness", "--dist=loadfile", "--max-worker-restart=0", "--tx=popen",
         f"--tx=popen//python={ROOT}/.venv/bin/python", folder,
     )  # fmt: skip
 
@@ -128,3 +128,10 @@ def test_a_mark_that_would_hide_a_test_fails_the_run(tmp_path: Path, mark: str, 
     done = run_sample(tmp_path, f"import pytest\n@{mark}\ndef test_hidden(): pass")
     assert done.returncode != 0
     assert message in done.stdout + done.stderr
+
+
+@pytest.mark.long("laboratory")
+def test_a_test_whose_report_is_lost_fails_the_run(tmp_path: Path) -> None:
+    done = run_sample(tmp_path, "def test_lost(record_property): record_property('unsendable', object())")
+    assert done.returncode != 0
+    assert re.search(r"1 tests did not finish, such as .*::test_lost", done.stdout), done.stdout
