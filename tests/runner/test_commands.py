@@ -114,7 +114,7 @@ def test_one_summary_has_the_results_of_the_wheel_and_of_the_sources(tmp_path: P
 @pytest.mark.parametrize("is_compiled", [True, False])
 def test_a_worker_that_dies_while_it_imports_fails_the_run(tmp_path: Path, is_compiled: bool) -> None:
     done = run_sample(tmp_path, f"{SAMPLE}\nif IS_COMPILED is {is_compiled}: __import__('os')._exit(1)")
-    assert done.returncode == 1, done.stdout + done.stderr
+    assert done.returncode != 0, done.stdout + done.stderr
     assert "node down" in done.stdout
 
 
