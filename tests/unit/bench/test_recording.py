@@ -18,6 +18,7 @@ class Lock:
     """A handle whose one grant is released with a certain result."""
 
     NAME, name = "lock", "guard"
+    together = None
 
     def __init__(self, state: str, released: bool) -> None:
         self.grant = Held.__new__(Grant)
