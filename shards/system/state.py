@@ -21,7 +21,7 @@ LEVEL: Final = HIGHEST_LEVEL
 """The highest level that this release knows. Level 2 added changes of members and moves of slots, level 3 the
 commands and types of primitives whose description says so, level 4 users with their rights. From level 5 on,
 log entries carry their level. Level 6 added key spaces for etcd's clients, level 7 transactions, and what
-task tools need of work queues and maps."""
+task tools need of work queues and maps. Level 8 changed how long sessions keep what they hold."""
 LEVEL_OF_CHANGES: Final = 2
 """From this level on, members change and slots move."""
 LEVEL_OF_ACCESS: Final = 4
