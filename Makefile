@@ -159,13 +159,9 @@ $(FAST)/.dependencies: $(VENV)/.installed-dev
 	rm $(FAST)/.installed*
 	@touch $@
 
-# The wheel has only a part of bench/. Links to the rest let it run on the compiled core, too.
 $(FAST)/.installed: $(WHEEL) $(FAST)/.dependencies
-	find $(FAST)/lib -path '*/quorate/bench/*' -type l -delete
 	$(FAST)/bin/python -m pip install --quiet --disable-pip-version-check --no-index --no-deps --force-reinstall \
 		dist/quorate-*.whl
-	cd $(FAST)/lib/python*/site-packages/quorate/bench && for file in $(CURDIR)/bench/*/__init__.py; do \
-		package=$${file%/*}; test -d $${package##*/} || ln -s $$package . || exit 1; done
 	@touch $@
 
 # For `quorate bench` and `python -m quorate.bench.budget`: histograms, plots and a profiler.

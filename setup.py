@@ -17,9 +17,11 @@ from pathlib import Path
 from types import MethodType
 from typing import Any
 
-from setuptools import Extension, setup
+from setuptools import Extension, find_packages, setup
 from setuptools.command.build_ext import build_ext
 
+FOLDERS = ("raftgroup", "primitives", "router", "shards", "bench", "ops")
+"""Each is installed as a package in ``quorate``, with all packages in it."""
 FOREIGN = {"trio", "rocksdict", "threading"}
 PACKAGES = ("raftgroup", "primitives", "router", "shards")
 INTERPRETED = {
@@ -71,6 +73,12 @@ FAILING = ("CPy_AddTraceback", "CPy_AttributeError", "CPy_TypeError", "CPy_TypeE
 COUNTING = ["-fprofile-generate"]
 COUNTED = ["-fprofile-use", "-fprofile-partial-training", "-fprofile-correction"]
 TRAINING = ["-P", "-m", "quorate.bench.micro", "--repeats", "1", "--count", "20000"]
+
+
+def packages() -> list[str]:
+    """The names of all packages. It needs no links in ``quorate/``, which some archives lack."""
+    inner = find_packages(include=[pattern for folder in FOLDERS for pattern in (folder, f"{folder}.*")])
+    return ["quorate", *sorted(f"quorate.{name}" for name in inner)]
 
 
 def is_synchronous(path: Path) -> bool:
@@ -172,15 +180,9 @@ class BuildCore(build_ext):
         """Runs the counting core under the load of a busy cluster. Returns False, with a warning, if it could
         not run, for example because a dependency is missing."""
         place = Path(self.build_lib).absolute()
-        program = place / "quorate/bench/micro"
         found = os.pathsep.join(path for path in (str(place), os.environ.get("PYTHONPATH")) if path)
         environment = {**os.environ, "PYTHONPATH": found}
-        program.unlink(missing_ok=True)
-        program.symlink_to(Path("bench/micro").absolute())
-        try:
-            done = subprocess.run([sys.executable, *TRAINING], cwd=place, env=environment, check=False)
-        finally:
-            program.unlink()  # The wheel is made of this folder, and leaves the program out.
+        done = subprocess.run([sys.executable, *TRAINING], cwd=place, env=environment, check=False)
         if done.returncode:
             print("warning: the core is compiled without a profile, since it did not run", file=sys.stderr)
         return done.returncode == 0
@@ -194,7 +196,8 @@ class BuildCore(build_ext):
 def main() -> None:
     """Called by the build."""
     if os.environ.get("QUORATE_COMPILE") != "1" or "dist_info" in sys.argv:
-        setup()  # pip asks for the wheel's metadata first, and would have mypyc translate everything twice.
+        # pip asks for the wheel's metadata first, and would have mypyc translate everything twice.
+        setup(packages=packages())
         return
     from mypyc.build import mypycify
 
@@ -202,7 +205,7 @@ def main() -> None:
         [*TYPE_CHECKS, *compiled_modules()], group_name=GROUP, multi_file=True,
         opt_level="1", debug_level="0",
     )  # fmt: skip
-    setup(ext_modules=extensions, cmdclass={"build_ext": BuildCore})
+    setup(packages=packages(), ext_modules=extensions, cmdclass={"build_ext": BuildCore})
 
 
 if __name__ == "__main__":

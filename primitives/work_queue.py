@@ -233,6 +233,7 @@ class Work(Items[Task]):
     __slots__ = ("_freed", "_n", "_open", "_take")
 
     MAY_WAIT: Final = False  # Blocking clients take no task in advance: no other worker would get it.
+    ITEMS_AHEAD: Final = 1  # So at most one task is on its way to a thread. Programs may read this.
 
     def __init__(self, take: Callable[[], Any], n: int) -> None:
         """``take`` waits for a task. The worker has at most ``n`` at a time."""

@@ -9,7 +9,6 @@ import re
 import shutil
 import subprocess
 import sys
-import tomllib
 from collections.abc import Iterator
 from contextlib import suppress
 from importlib.metadata import PackageNotFoundError, distribution
@@ -23,6 +22,7 @@ from tests.helpers.devprocess import ROOT, free_port
 
 pytestmark = pytest.mark.cluster
 FOLDERS = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
+EXTRAS = {**dict.fromkeys(("budget", "catchup", "growth", "pressure"), "bench"), "tasks": "celery"}
 PROGRAM = """\
 import sys
 from typing import assert_type
@@ -156,14 +156,13 @@ def test_the_wheel_has_the_files_of_the_dashboard(wheel: Path) -> None:
     assert wanted <= set(ZipFile(wheel).namelist())
 
 
-def test_the_wheel_has_one_top_level_package(wheel: Path) -> None:
+def test_the_wheel_has_every_module_in_one_top_level_package(wheel: Path) -> None:
     names = ZipFile(wheel).namelist()
     assert {name.split("/")[0].split("-")[0] for name in names} == {"quorate"}
-    packages = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]["packages"]
     wanted = {
-        f"{package.replace('.', '/')}/{path.name}"
-        for package in packages
-        for path in ROOT.joinpath("quorate", *package.split(".")[1:]).glob("*.py")
+        "quorate/" + path.relative_to(ROOT).as_posix().removeprefix("quorate/")
+        for folder in FOLDERS
+        for path in (ROOT / folder).rglob("*.py")
     }
     assert {name for name in names if name.endswith(".py")} == wanted
     assert "quorate/py.typed" in names
@@ -192,12 +191,25 @@ def test_a_cluster_a_client_and_the_command_line_run_beside_modules_of_the_same_
 
 
 @pytest.mark.long("laboratory")
-def test_what_users_get_of_the_laboratory_needs_nothing_else_of_it(installed: Path, project: Path) -> None:
+def test_the_simulator_and_the_checker_run_without_a_checkout(installed: Path, project: Path) -> None:
     quorate = installed / "quorate"
     short = ("--seed", "5", "--workloads", "counter", "--faults", "none", "--fault-ms", "500")
     assert "seed 5: " in call(quorate, "simulate", *short, "--history", "calls.json", cwd=project)
     assert call(quorate, "check", "history", "calls.json", cwd=project)
     assert "usage" in call(installed / "python", "-m", "quorate.bench.runs.loader", "--help", cwd=project)
+
+
+@pytest.mark.long("laboratory")
+@pytest.mark.parametrize("name", sorted(path.parent.name for path in ROOT.glob("bench/*/__main__.py")))
+def test_each_program_of_the_laboratory_starts_or_names_the_extra_that_it_needs(
+    installed: Path, project: Path, name: str
+) -> None:
+    command = (installed / "python", "-m", f"quorate.bench.{name}", "--help")
+    if name in EXTRAS:
+        with pytest.raises(AssertionError, match=rf"pip install 'quorate\[{EXTRAS[name]}\]'"):
+            call(*command, cwd=project)
+    else:
+        assert "usage" in call(*command, cwd=project)
 
 
 @pytest.mark.long("scenarios")

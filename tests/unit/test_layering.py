@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import ast
 import re
-import tomllib
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatch
 from functools import cache
@@ -52,12 +51,6 @@ PURE: Final[dict[str, frozenset[str]]] = {
 }
 """Files that do no input or output, and what they may therefore not import. ``random`` may be named where
 only type checkers see it: sources of randomness are injected."""
-
-
-INSTALLED: Final = frozenset(
-    tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]["packages"]
-)
-"""The packages that users get."""
 
 
 class Import(NamedTuple):
@@ -189,22 +182,6 @@ def circle(tree: Mapping[str, str]) -> list[str] | None:
     return next((found for path in sorted(tree) if (found := visit(path, [])) is not None), None)
 
 
-def package_of(path: str) -> str:
-    """The package that a file belongs to, as ``pyproject.toml`` names it."""
-    folder = path.removeprefix("quorate/").rpartition("/")[0]
-    return ".".join(["quorate", *folder.split("/")] if folder else ["quorate"])
-
-
-def imports_of_others(installed: Mapping[str, str], tree: Mapping[str, str]) -> list[str]:
-    """Imports by which installed files need others of ``tree``."""
-    needed = ((found, file_of(found.module, tree)) for found in imports(installed))
-    return sorted({
-        f"{found.path}:{found.line}: {file} is not installed"
-        for found, file in needed
-        if file is not None and file not in installed
-    })
-
-
 @pytest.fixture(scope="module")
 def project() -> dict[str, str]:
     """Sources of the packages and the examples, by path."""
@@ -238,24 +215,6 @@ def test_cores_do_no_input_or_output(project: dict[str, str]) -> None:
 
 def test_files_import_one_another_in_no_circle(project: dict[str, str]) -> None:
     assert circle(project) is None
-
-
-def test_every_package_but_some_of_bench_is_installed(project: dict[str, str]) -> None:
-    found = {package_of(path) for path in project if not path.startswith("examples/")}
-    assert found >= INSTALLED
-    assert {package for package in found - INSTALLED if not package.startswith("quorate.bench.")} == set()
-
-
-def test_installed_packages_import_no_others(project: dict[str, str]) -> None:
-    installed = {path: source for path, source in project.items() if package_of(path) in INSTALLED}
-    assert imports_of_others(installed, project) == []
-
-
-def test_an_import_of_what_is_not_installed_is_found() -> None:
-    tree = {"ops/a.py": "from quorate.bench import growth", "bench/growth/__init__.py": ""}
-    assert imports_of_others({"ops/a.py": tree["ops/a.py"]}, tree) == [
-        "ops/a.py:1: bench/growth/__init__.py is not installed"
-    ]
 
 
 @pytest.mark.parametrize(

@@ -7,13 +7,17 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import ConfigMismatch, SessionLost
-from quorate.primitives.work_queue import Task, TaskInfo, WorkQueue, WorkStats
+from quorate.primitives.work_queue import Task, TaskInfo, Work, WorkQueue, WorkStats
 from tests.helpers.work_queues import Pair
 
 
 @pytest.fixture
 def pair() -> Pair:
     return Pair()
+
+
+def test_programs_can_read_how_many_tasks_a_worker_takes_ahead() -> None:
+    assert Work.ITEMS_AHEAD == 1
 
 
 async def test_a_queue_that_was_never_written_is_empty(pair: Pair) -> None:
