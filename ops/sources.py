@@ -1,4 +1,4 @@
-"""Values that come from a file (``@FILE``) or from standard input (``-``)."""
+"""Values and lines that come from a file (``@FILE``) or from standard input (``-``)."""
 
 from __future__ import annotations
 
@@ -39,17 +39,20 @@ class Source:
     def text(self) -> str:
         """Decodes the bytes as UTF-8, or as their byte order mark says. Drops the newline at the end, so that
         the output of ``get`` can be stored again. Raises UsageError."""
-        mark, encoding = next((one for one in _MARKS if self.data.startswith(one[0])), (b"", "utf-8"))
-        try:
-            text = self.data[len(mark) :].decode(encoding)
-        except UnicodeDecodeError as error:
-            raise self._binary(f"byte {error.start + len(mark):,} is not {encoding.upper()}") from None
-        if "\0" in text:
-            raise self._binary("it contains zero bytes")
+        text = _decoded(self.name, self.data, "to store its bytes, add --value-as bytes")
         return text.removesuffix("\n").removesuffix("\r")
 
-    def _binary(self, reason: str) -> UsageError:
-        return UsageError(f"{self.name} is not text: {reason}; to store its bytes, add --value-as bytes")
+
+def _decoded(name: str, data: bytes, remedy: str) -> str:
+    mark, encoding = next((one for one in _MARKS if data.startswith(one[0])), (b"", "utf-8"))
+    try:
+        text = data[len(mark) :].decode(encoding)
+    except UnicodeDecodeError as error:
+        reason = f"byte {error.start + len(mark):,} is not {encoding.upper()}"
+        raise UsageError(f"{name} is not text: {reason}; {remedy}") from None
+    if "\0" in text:
+        raise UsageError(f"{name} is not text: it contains zero bytes; {remedy}")
+    return text
 
 
 def is_input(typed: str | None) -> bool:
@@ -63,15 +66,38 @@ def source(typed: str) -> Source | None:
     if isinstance(typed, Verbatim) or typed == "@":
         return None
     if is_input(typed):
-        return Source("standard input", _standard_input())
+        return Source("standard input", _standard_input("value"))
     if not typed.startswith("@"):
         return None
     return _file(typed[1:])
 
 
-def _standard_input() -> bytes:
+def read_lines(typed: str, what: str) -> tuple[str, list[str]]:
+    """Reads ``what``, such as "steps", from standard input (``-``) or a file (``@FILE``). Returns the name of
+    the source, and its lines. Raises UsageError."""
+    is_file = typed not in _STANDARD_INPUT
+    name = typed[1:] if is_file else "standard input"
+    if not name:
+        raise UsageError(f"@ names no file; write @FILE, or - to read the {what} from standard input")
+    try:
+        data = _read(name) if is_file else _standard_input(what)
+    except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
+        raise UsageError(f"cannot read the {what}: {one_line(error)}") from None
+    if len(data) > READ_MAX:
+        raise UsageError(f"{name} is too large: the {what} can have at most {READ_MAX:,} bytes")
+    return name, re.split(r"\r\n?|\n", _decoded(name, data, "save it as UTF-8"))
+
+
+def _read(name: str) -> bytes:
+    with open(os.path.expanduser(name), "rb") as file:
+        return file.read(READ_MAX + 1)
+
+
+def _standard_input(what: str) -> bytes:
+    if sys.stdin is None:
+        raise UsageError(f"cannot read the {what}: standard input is closed")
     if sys.stdin.isatty():
-        notice("type the value, then Ctrl-D on a new line")
+        notice(f"type the {what}, then Ctrl-D on a new line")
     return sys.stdin.buffer.read(READ_MAX + 1)
 
 
@@ -81,8 +107,7 @@ def _short(text: str) -> str:
 
 def _file(name: str) -> Source | None:
     try:
-        with open(os.path.expanduser(name), "rb") as file:
-            data = file.read(READ_MAX + 1)
+        data = _read(name)
     except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
         if _PATH.fullmatch(name):
             hint = f"to store the text @{name}, add --text"

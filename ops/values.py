@@ -7,6 +7,7 @@ import json
 import math
 import os
 import re
+import shlex
 from datetime import datetime
 from typing import Any, Final, NoReturn
 
@@ -40,6 +41,30 @@ class _NotInJson(json.JSONDecodeError):
     """A number that JSON lacks. Python's parser does not tell where it stands."""
 
 
+class DoubleQuoted(str):
+    """A word of a transaction's step that was typed in double quotes, so it may have been meant as JSON."""
+
+    typed: str
+    """The word with its quotes."""
+
+    @classmethod
+    def of(cls, word: str, typed: str) -> DoubleQuoted:
+        """The ``word`` that a shell makes of ``typed``."""
+        quoted = cls(word)
+        quoted.typed = typed
+        return quoted
+
+    def compare(self, value: Any) -> None:
+        """Warns if the word is read as ``value``, and is another text in JSON."""
+        try:
+            text = json.loads(self.typed)
+        except ValueError:
+            return
+        if text != value and not isinstance(value, dict | list):
+            read = f"{self.typed} is read as {to_json(value)}, since its quotes work as in a shell"
+            notice(f"{read}; for the text in JSON, write {shlex.quote(self.typed)}")
+
+
 def _refuse_constant(name: str) -> NoReturn:
     raise _NotInJson(f"{name} is not JSON", name, 0)
 
@@ -58,6 +83,8 @@ def parse_value(typed: str, *, as_text: bool = False, value_as: str = "json") ->
         value = str(typed) if found is None else found.text()
         if value_as == "json" and not as_text:
             value = _parsed(value, None if found is None else found.name)
+            if isinstance(typed, DoubleQuoted) and found is None:
+                typed.compare(value)
     try:
         encode_value(value)
     except TypeError as error:

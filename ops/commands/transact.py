@@ -2,18 +2,37 @@
 
 from __future__ import annotations
 
-import shlex
+from collections.abc import Callable
 from importlib import import_module
-from typing import Annotated, Any
+from typing import Annotated, Any, Final, NamedTuple
 
 from quorate.ops.commands.typed import Outcome, Parsed, TypedCommand, usage_errors
 from quorate.ops.common import NAMING, Naming, changing
 from quorate.ops.exits import CONDITION, DONE, FAILED, Failure, UsageError, one_line
 from quorate.ops.output import Answer, Column, Row, write_rows
 from quorate.ops.program import App, Command, Parameter
+from quorate.ops.sources import read_lines
+from quorate.ops.step_words import split_step
+from quorate.primitives.errors import TooLarge
 from quorate.primitives.handle import Handle
 from quorate.primitives.registry import TYPES
 from quorate.primitives.steps import NotApplied, Step
+
+_SHOWN_MAX: Final = 200
+"""Characters of a step that a message shows."""
+
+
+class _Typed(NamedTuple):
+    """A step as it was typed."""
+
+    text: str
+    place: str = ""
+    """Its file and line; empty for an argument."""
+
+    def shown(self, quote: Callable[[str], str]) -> str:
+        """The step in a message."""
+        text = quote(self.text if len(self.text) <= _SHOWN_MAX else f"{self.text[:_SHOWN_MAX]}…")
+        return f"{text} ({self.place})" if self.place else text
 
 
 async def transact(
@@ -24,37 +43,53 @@ async def transact(
 
     Example: quorate transact --together 'shop 17' 'counter add stock -1' 'log append audit sold'
 
-    A step is a command of a type that does not wait, as one argument, without `quorate`. All primitives lie
-    together under the key of --together, or all steps use one primitive without partitions. The command
-    prints a row for each step. Exit code 4: a step did not meet its condition, and none took effect.
+    A step is a command of a type that does not wait, as one argument, without `quorate`. @FILE reads steps
+    from a file, one in each line, and - reads them from standard input. All primitives lie together under the
+    key of --together, or all steps use one primitive without partitions. The command prints a row for each
+    step. Exit code 4: a step did not meet its condition, and none took effect.
 
     Parameters
     ----------
     first
-        The first step, with quotes inside as in a shell.
+        The first step, @FILE or -. Quotes inside work as in a shell, but JSON objects and lists need none.
     more
         Further steps.
     """
-    texts = (first, *more)
-    parsed = [(text, _parse(text, common)) for text in texts]
+    typed = [one for argument in (first, *more) for one in _steps_of(argument)]
+    parsed = [(one, _parse(one, common)) for one in typed]
     async with changing(common) as client:
         with usage_errors():
-            steps = [_step(text, one, one.open_handle(client)) for text, one in parsed]
+            steps = [_step(one, command, command.open_handle(client)) for one, command in parsed]
             try:
                 outcomes = await client.transact(*steps)
             except NotApplied as error:
                 raise Failure(str(error), CONDITION if error.__cause__ is None else FAILED) from None
-    rows = [_row(text, outcome) for text, outcome in zip(texts, outcomes, strict=True)]
+    rows = [_row(one.text, outcome) for one, outcome in zip(typed, outcomes, strict=True)]
     write_rows(common.write, ("step", Column("prints", title="result")), rows)
     return DONE
 
 
-def _parse(text: str, common: Naming) -> Parsed:
+def _steps_of(argument: str) -> list[_Typed]:
+    """The argument itself, or the lines of its file without blank ones and comments. Raises UsageError."""
+    if argument != "-" and not argument.startswith("@"):
+        return [_Typed(argument)]
+    name, lines = read_lines(argument, "steps")
+    steps = [
+        _Typed(line.strip(" \t"), f"{name}, line {number}") for number, line in enumerate(lines, 1)
+        if line.strip() and not line.lstrip().startswith("#")
+    ]  # fmt: skip
+    if not steps:
+        raise UsageError(f"{name} has no steps; write one in each line, such as: counter add stock -1")
+    return steps
+
+
+def _parse(step: _Typed, common: Naming) -> Parsed:
     """Reads a step. Raises UsageError, which names it."""
     try:
-        words = shlex.split(text)
+        words = split_step(step.text)
         if len(words) < 2:
-            raise UsageError("write each step as one argument, such as 'counter add stock -1'")
+            form = "in one line, without quotes around it" if step.place else "as one argument"
+            raise UsageError(f"write each step {form}, such as 'counter add stock -1'")
         command = Command(_function(words[0], words[1]), " ".join(words[:2]))
         typed: TypedCommand | None = getattr(command.function, "typed", None)
         if typed is None or not typed.returns_at_once:
@@ -63,8 +98,8 @@ def _parse(text: str, common: Naming) -> Parsed:
         if named["common"] != NAMING or named.get("show_position"):
             raise UsageError("global options belong to `quorate transact`, not to a step")
         return typed.parse(name, tuple(given), {**named, "common": common})
-    except (UsageError, ValueError) as error:
-        raise UsageError(f"the step {text!r}: {error}") from None
+    except (UsageError, ValueError, TooLarge) as error:
+        raise UsageError(f"the step {step.shown(repr)}: {error}") from None
 
 
 def _function(group: str, verb: str) -> Any:
@@ -83,17 +118,19 @@ class _TypedStep(Step[Outcome]):
     __slots__ = ()
 
     def __repr__(self) -> str:
-        return f"`{self.arguments[0]}`"
+        return str(self.arguments[0])
 
 
-def _step(text: str, parsed: Parsed, handle: Handle) -> Step[Outcome]:
+def _step(typed: _Typed, parsed: Parsed, handle: Handle) -> Step[Outcome]:
+    shown = typed.shown("`{}`".format)
+
     async def run(_: str) -> Outcome:
         outcome = await parsed.call(handle)
         if outcome is not None and not isinstance(outcome, Answer | int):
-            raise ValueError(f"`{text}` cannot be a step of a transaction: a listing is read page by page")
+            raise ValueError(f"{shown} cannot be a step of a transaction: a listing is read page by page")
         return outcome
 
-    return _TypedStep(handle, run, (text,), {})
+    return _TypedStep(handle, run, (shown,), {})
 
 
 def _row(text: str, outcome: Outcome | Exception) -> Row:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import json
 from concurrent.futures import ThreadPoolExecutor
 
@@ -106,6 +107,53 @@ def test_what_lies_together_moves_as_a_whole_while_transactions_go_on(node, clie
         assert moving.result().returncode == 0, moving.result().stderr
     rows = json.loads(run("locate", "--together", shop.key, "right", "-w", "json")[1])
     assert (rows[0]["slot"], rows[0]["group"]) == (place["slot"], other)
+
+
+def test_a_step_stores_json_as_it_was_typed_or_says_that_it_does_not(run) -> None:
+    shop = ("--together", "shop of quotes")
+
+    def stored(typed: str) -> tuple[int, str, str]:
+        code, _, errors = run("transact", *shop, f"map put users bob {typed}")
+        return code, run(*shop, "map", "get", "users", "bob", "-w", "simple")[1], errors
+
+    assert stored('{"age":3}') == (0, '{"age": 3}\n', "")
+    assert stored('"{\\"age\\": 4}"') == (0, '{"age": 4}\n', "")
+    assert stored('"two words"') == (0, "two words\n", "")
+    code, value, errors = stored('{"age": 5,}')
+    assert (code, value) == (2, "two words\n") and "the JSON is not valid" in errors
+    for typed in ('"3"', '"true"', '"a\\nb"'):
+        code, _, errors = stored(typed)
+        assert code == 0 and f"for the text in JSON, write '{typed}'" in errors
+    assert run("transact", *shop, 'map put users "3" x', 'counter add stock "3"')[::2] == (0, "")
+
+
+def test_steps_come_from_files_and_standard_input_and_errors_name_the_line(
+    run, tmp_path, monkeypatch
+) -> None:
+    shop, file = ("--together", "shop of files", "-w", "json"), tmp_path / "steps"
+    lines = ("# a sale", "", "  counter add stock 1", 'map put users zoë ["a\u2028b"] --if-absent', "")
+    file.write_bytes("\r\n".join(lines).encode("utf-8-sig"))
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO("map get users zoë".encode("utf-16"))))
+    code, output, _ = run("transact", *shop, "counter add stock 1", f"@{file}", "-")
+    rows = json.loads(output)
+    assert (code, [row["prints"] for row in rows[:2]]) == (0, ["1", "2"])
+    assert (rows[1]["step"], rows[3]["answer"]["value"]) == ("counter add stock 1", ["a\u2028b"])
+    code, _, errors = run("transact", *shop, f"@{file}")
+    assert code == 4 and f"({file}, line 4), did not meet its condition" in errors
+    for content, text in [
+        (b"counter add stock 1\n\ncounter add stock x\n", f"'counter add stock x' ({file}, line 3)"),
+        (b"'counter add stock 1'", "without quotes around it"), (b"# nothing\n", "has no steps"),
+        (b"", "has no steps"), (b"map put users zo\xeb 1", "byte 16 is not UTF-8"),
+        (b"counter add stock 1\nmap items users", "line 2) cannot be a step"),
+        (b"map put users bob " + b"x" * (2 << 20), "line 1)"),
+    ]:  # fmt: skip
+        file.write_bytes(content)
+        code, _, errors = run("transact", *shop, f"@{file}")
+        assert code == 2 and text in errors and len(errors) < 1000, text
+    for argument, text in [(f"@{file}.txt", "no such file"), ("@", "names no file"), ("-", "has no steps")]:
+        code, _, errors = run("transact", *shop, argument)
+        assert code == 2 and text in errors, argument
+    assert json.loads(run(*shop, "counter", "get", "stock")[1])["value"] == 2
 
 
 def test_the_command_line_changes_all_or_nothing(run) -> None:
