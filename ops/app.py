@@ -32,6 +32,7 @@ _NOTES: Final = (
 )
 _DATA: Final = {
     "primitive": (".primitive:app", "Primitives of all types: list, inspect, delete."),
+    "namespace": (".namespace:app", "Namespaces: list them, or delete one with all its primitives."),
     "transact": (".transact:transact", "Change several primitives at once: all of them, or none."),
 }
 """With a group of commands for each type."""

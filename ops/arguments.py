@@ -155,7 +155,6 @@ RoleName = Annotated[str, Parameter(offers="role")]
 TokenId = Annotated[str, Parameter(offers="token")]
 SessionId = Annotated[str, Parameter(offers="session")]
 NamespaceName = Annotated[str, Parameter(offers="namespace")]
-"""A namespace that may have quotas."""
 HostPort = Annotated[str, Parameter(metavar="HOST:PORT")]
 Flag = bool
 KeyArgument = Annotated[Key, Meaning.KEY]

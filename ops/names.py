@@ -28,8 +28,13 @@ async def names(client: Client, kind: str, prefix: str) -> AsyncIterator[str]:
             yield session["id"]
     elif kind in _LISTED:
         operation, listed, field = _LISTED[kind]
-        for name in dict.fromkeys(str(one[field]) for one in (await client.admin(operation))[listed]):
+        known = dict.fromkeys(str(one[field]) for one in (await client.admin(operation))[listed])
+        for name in known:
             yield name
+        if kind == "namespace":  # Those with a quota came first, since older nodes list no others.
+            async for space in client.namespaces():
+                if space.name not in known:
+                    yield space.name
     else:
         async for found in client.primitives(prefix, None if kind == "primitive" else kind):
             yield found.name

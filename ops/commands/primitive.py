@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import sys
 from functools import partial
 from typing import Annotated, Any, Final
 
 from quorate.ops.arguments import FILLED, Flag, Positive, PrimitiveName
 from quorate.ops.commands.typed import usage_errors
 from quorate.ops.common import NAMING, Naming, administer, changing, reading
-from quorate.ops.exits import CONDITION, DONE, NOT_FOUND, Failure
+from quorate.ops.confirming import confirm
+from quorate.ops.exits import DONE, NOT_FOUND
 from quorate.ops.output import Answer, Column, first, met, write_result, write_rows, write_stream
 from quorate.ops.program import App, Parameter
 from quorate.primitives.together import SEPARATOR, shown_name
@@ -135,21 +135,11 @@ async def delete(name: PrimitiveName, /, *, yes: Flag = False, common: Naming = 
             description = await client.admin("primitive-info", name)
         if description is None:
             return NOT_FOUND
-        if not _confirmed(f"Delete the {description['type']} {shown_name(name)} and everything in it?"):
-            raise Failure("nothing was deleted", CONDITION)
+        confirm(f"Delete the {description['type']} {shown_name(name)} and everything in it?")
     async with changing(common) as client:
         description = await client.admin("primitive-info", name)
         done = description is not None and await client.open(description["type"], name).delete()
     return await write_result(common.write, met({"name": name}, done, as_="deleted", otherwise=NOT_FOUND))
-
-
-def _confirmed(question: str) -> bool:
-    """The user's answer; yes if there is no terminal."""
-    if not sys.stdin.isatty() or not sys.stderr.isatty():
-        return True
-    sys.stderr.write(f"{question} [y/N] ")
-    sys.stderr.flush()
-    return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 def _row(one: Listing) -> dict[str, Any]:

@@ -91,6 +91,24 @@ class Inspection:
         count = sum(1 for _ in islice(catalog.table(GROUP_NAMES).scan(), names_max + 1))
         return min(count, names_max), count > names_max
 
+    def count_namespaces(
+        self, start: bytes, names_max: int, namespaces_max: int
+    ) -> tuple[dict[str, int], bytes | None]:
+        """Counts a page of the group's names from the key ``start`` on, by namespace. Also returns the key at
+        which the next page starts, or None."""
+        counted: dict[str, int] = {}
+        catalog = self._instances.find((GROUP_SLOT, CATALOG_ID, 0))
+        if catalog is None:
+            return counted, None
+        self._tables.begin_query()
+        for key, _ in catalog.table(GROUP_NAMES).scan(start):
+            if not names_max or len(counted) >= namespaces_max:
+                return counted, key
+            namespace = key[: key.index(b"\0")].decode()
+            counted[namespace] = counted.get(namespace, 0) + 1
+            names_max -= 1
+        return counted, None
+
     def waited_for(self, waiting: Iterable[tuple[int, int]], rows_max: int) -> list[Target]:
         """Returns the partitions in which sessions hold something or wait. ``waiting``: numbers of sessions,
         each with a slot in which a command of it waits."""

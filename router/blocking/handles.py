@@ -40,6 +40,7 @@ from quorate.router.blocking.remote import (
     Watch,
 )
 from quorate.router.client.catalog import Listing
+from quorate.router.client.namespaces import Namespace
 from quorate.router.shardmap import ShardMap
 
 __all__ = [
@@ -283,6 +284,26 @@ class Client(Openers, ClientBase):
         Raises ValueError for an unknown type.
         """
         return self._iterate(timeout, "primitives", prefix, type, namespace=namespace, together=together)
+
+    def namespaces(self, *, timeout: float | None = None) -> Items[Namespace]:
+        """Lists the namespaces that have primitives, ordered by name. Each item has ``name``, which is empty
+        for the default namespace, and ``primitives``, their number. That may be off while slots move.
+
+        Raises ``PermissionDenied`` without the right to read everything, and ``ProtocolError`` if a node runs
+        a release that cannot list namespaces.
+        """
+        return self._iterate(timeout, "namespaces")
+
+    def delete_namespace(self, namespace: str, *, timeout: float | None = None) -> int:
+        """Deletes all primitives of a namespace, each as by its ``delete()``, and returns how many. The
+        default namespace is ``""``. Quotas of the namespace, and rights for it, stay.
+
+        The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
+        Primitives that programs create meanwhile may stay, and so do those that the user may not read.
+
+        Raises ``PermissionDenied`` at the first primitive for which the user lacks the right ``admin``.
+        """
+        return self._call(timeout, "delete_namespace", namespace)
 
     def status(self, *, hashes: bool = False, timeout: float | None = None) -> Mapping[str, Any]:
         """Returns what a connected node reports about itself, the cluster and its groups. Waits for a node.

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
 from typing import Final, NamedTuple
 
 from quorate.primitives.codec import check_namespace
@@ -75,13 +76,19 @@ class Catalog:
         return answer is not None and answer.code == Code.OK
 
     async def names(self, namespace: str, prefix: str, type: str | None) -> AsyncIterator[Listing]:
-        """Yields names in order, fetching a page of each group at a time."""
+        """Yields the primitives with a prefix and of a type, ordered by name."""
         kinds = names()
         numbers = {name: number for number, name in kinds.items()}
         if type is not None and type not in numbers:
             raise ValueError(f"there is no primitive of type {type!r}")
         space, wanted = check_namespace(namespace), unicodedata.normalize("NFC", prefix)
-        number = 0 if type is None else numbers[type]
+        async with aclosing(self.listed(space, wanted, 0 if type is None else numbers[type])) as listed:
+            async for one in listed:
+                yield Listing(one.name, kinds.get(one.type, f"type {one.type}"), one.revision, one.partitions)
+
+    async def listed(self, space: str, wanted: str, number: int) -> AsyncGenerator[Listed, None]:
+        """Yields the names that begin with ``wanted`` in order, fetching a page of each group at a time.
+        ``number`` is their type, or 0 for all types."""
         driver = self._driver
         await driver.outcome(driver.core.catalog.map(driver.begin()))
         known: ShardMap | None = None
@@ -106,7 +113,7 @@ class Catalog:
                 await self._fetch([first], space, wanted, number)
             if one.name != last:  # On its way, a name may be in two groups.
                 last = one.name
-                yield Listing(one.name, kinds.get(one.type, f"type {one.type}"), one.revision, one.partitions)
+                yield one
 
     async def _fetch(self, every: list[_Pages], space: str, prefix: str, type: int) -> None:
         """Fetches the next pages of several groups at once. Skips pages without a name of the wanted type."""

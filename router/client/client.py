@@ -27,6 +27,7 @@ from quorate.router.client.admin import Administrator
 from quorate.router.client.catalog import Catalog, Listing
 from quorate.router.client.driver import ClientDriver, StateFeed, boottime_ms
 from quorate.router.client.leases import HeldLease
+from quorate.router.client.namespaces import Namespace, Namespaces
 from quorate.router.client.openers import Openers
 from quorate.router.client.outages import Tell, log_outage
 from quorate.router.client.together import Together
@@ -338,6 +339,26 @@ class Client(Openers):
         if together is not None:
             prefix = f"{check_name(together, KEY)}{SEPARATOR}{prefix}"
         return self._catalog.names(self._namespace if namespace is None else namespace, prefix, type)
+
+    def namespaces(self) -> AsyncIterator[Namespace]:
+        """Lists the namespaces that have primitives, ordered by name. Each item has ``name``, which is empty
+        for the default namespace, and ``primitives``, their number. That may be off while slots move.
+
+        Raises ``PermissionDenied`` without the right to read everything, and ``ProtocolError`` if a node runs
+        a release that cannot list namespaces.
+        """
+        return Namespaces(self._driver).listed()
+
+    async def delete_namespace(self, namespace: str) -> int:
+        """Deletes all primitives of a namespace, each as by its ``delete()``, and returns how many. The
+        default namespace is ``""``. Quotas of the namespace, and rights for it, stay.
+
+        The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
+        Primitives that programs create meanwhile may stay, and so do those that the user may not read.
+
+        Raises ``PermissionDenied`` at the first primitive for which the user lacks the right ``admin``.
+        """
+        return await Namespaces(self._driver).delete(namespace)
 
     @property
     def driver(self) -> ClientDriver:

@@ -81,7 +81,9 @@ CLOSING_TICKS: Final = 20
 """Connections whose rights have changed are closed over about this time, since all of them come back."""
 CHECKED_A_TICK: Final = 100
 """Sessions whose holds are looked at between two ticks."""
-READING: Final = frozenset(("cluster", "plan", "replicas", "group", "quotas", "observe", "name"))
+READING: Final = frozenset(
+    ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces")
+)
 """Administrators' operations for which the right to read everything will do. None of them tells a session's
 id, since whoever knows that can release its locks."""
 DENIED: Final = "denied"

@@ -31,6 +31,9 @@ BUSIEST_MAX: Final = 20
 CONTENDED_MAX: Final = 100
 """Partitions in an answer."""
 SESSIONS_MAX: Final = 1000
+NAMES_COUNTED_MAX: Final = 2000
+NAMESPACES_MAX: Final = 100
+"""The limits of a page of namespaces."""
 _KEY_CHARS_MAX: Final = 200
 
 
@@ -75,7 +78,7 @@ class Observation:
         """By operation. They take the time, and the arguments behind the node's id."""
         self.of_groups: Final[dict[str, Callable[[GroupDriver, list[Any]], dict[str, Any] | list[Any]]]] = {
             "contended": self._contended, "claims": self._claims, "held": self._held,
-            "name": self._name,
+            "name": self._name, "namespaces": self._namespaces,
         }  # fmt: skip
         """By operation. They take the group that this node leads, and the arguments behind its number."""
 
@@ -207,6 +210,13 @@ class Observation:
         _check(arguments, [int] * 2)
         slot, revision = arguments
         return self._name_of(driver, PrimitiveId(slot, Revision(revision))) or []
+
+    def _namespaces(self, driver: GroupDriver, arguments: list[Any]) -> dict[str, Any]:
+        """``[start]``: counts a page of the group's names by namespace, and says where the next starts."""
+        _check(arguments, [bytes])
+        inspection = driver.applier.inspection
+        counted, following = inspection.count_namespaces(arguments[0], NAMES_COUNTED_MAX, NAMESPACES_MAX)
+        return {"namespaces": counted, "following": following}
 
     def _name_of(self, driver: GroupDriver, primitive: PrimitiveId) -> list[str] | None:
         shard_map = self._cluster.shard_map

@@ -112,7 +112,9 @@ FRAMES: Final = {
 """Those that clients may send. MAP_REQUEST, KEEPALIVE and TRACES are for every user, CREDIT and UNWATCH for
 watches that have begun."""
 ADMINISTRATION: Final = {
-    **dict.fromkeys(("cluster", "plan", "replicas", "group", "quotas", "observe", "name"), READ),
+    **dict.fromkeys(
+        ("cluster", "plan", "replicas", "group", "quotas", "observe", "name", "namespaces"), READ
+    ),
     **dict.fromkeys(
         (
             "report", "upgrade", "pause", "rebalance", "member-remove", "member-replace", "spare-after",
