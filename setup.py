@@ -25,6 +25,8 @@ FOLDERS = ("raftgroup", "primitives", "router", "shards", "bench", "ops")
 FOREIGN = {"trio", "rocksdict", "threading"}
 PACKAGES = ("raftgroup", "primitives", "router", "shards")
 INTERPRETED = {
+    "quorate/primitives/callers.py": "it reads the stack, where compiled functions have no frames",
+    "quorate/primitives/cancelling.py": "it handles private objects of event loops, and runs rarely",
     "quorate/primitives/compiling.py": "only interpreted code uses it",
     "quorate/primitives/machine_checks.py": "a node runs it once",
     "quorate/primitives/machine_loading.py": "a node runs it once",

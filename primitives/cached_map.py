@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from functools import partial
 from types import TracebackType
 from typing import Any, Final
 
 import anyio
-from anyio.abc import TaskGroup
 
+from quorate.primitives.blocks import Background, BlockScope, block_scope
 from quorate.primitives.errors import Compacted, Deleted, QuorateError, WatchOverflow
 from quorate.primitives.watch import Event
 from quorate.primitives.watching import Watch
@@ -92,16 +93,18 @@ class Caching:
 
     def __init__(self, watch: Callable[[], Watch]) -> None:
         self._watch: Final = watch
-        self._group: TaskGroup
+        self._scope: BlockScope
+        self._following: Background
         self._error: Exception | None = None
 
     async def __aenter__(self) -> CachedMap:
         """Waits until all entries are there."""
         cached, listed = CachedMap(), anyio.Event()
-        self._group = anyio.create_task_group()  # Not before: only now there is certainly an event loop.
-        await self._group.__aenter__()
+        self._scope = block_scope()
+        self._scope.__enter__()
+        self._following = Background(partial(self._run, cached, listed))
         try:
-            self._group.start_soon(self._run, cached, listed)
+            self._following.start()
             await listed.wait()
         except BaseException as error:
             await self.__aexit__(type(error), error, error.__traceback__)
@@ -113,17 +116,16 @@ class Caching:
             await cached._follow(self._watch, listed)
         except Exception as error:
             self._error = error  # For the block, which ends now.
-            self._group.cancel_scope.cancel()
+            self._scope.cancel()
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool:
         """Ends the cache. Raises the reason if it has ended before, unless the block raised another error."""
-        self._group.cancel_scope.cancel()
         try:
-            is_over = bool(await self._group.__aexit__(kind, error, trace))
-        except BaseExceptionGroup:
-            return False  # It has only the block's own error, which goes on without the group.
-        if self._error is not None:
+            is_over = bool(self._scope.__exit__(kind, error, trace))
+        finally:
+            await self._following.stop()
+        if self._error is not None and (error is None or is_over):
             raise self._error
         return is_over

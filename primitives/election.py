@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Final
+from types import TracebackType
+from typing import Final, Self
 
-import anyio
-
+from quorate.primitives.blocks import Background
 from quorate.primitives.codec import Value, encode_value, read_value
 from quorate.primitives.election_machine import (
     CANDIDATE,
@@ -23,7 +23,7 @@ from quorate.primitives.election_machine import (
 )
 from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost, TooLarge
 from quorate.primitives.gathering import not_in_transactions
-from quorate.primitives.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, check_revision
+from quorate.primitives.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, check_revision
 from quorate.primitives.holding import Held
 from quorate.primitives.pages import decode_page
 from quorate.primitives.position import Position
@@ -88,10 +88,11 @@ class Term(Held):
 
     WHAT = "the leadership of"
 
-    __slots__ = ("id",)
+    __slots__ = ("_attending", "id")
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, id: int) -> None:
         super().__init__(port, ref, token, lease)
+        self._attending: Final = Background(self._attend)
         self.id: Final = id
         """The id of the candidacy; see :class:`Candidate`."""
 
@@ -108,58 +109,60 @@ class Term(Held):
     async def _send_release(self) -> Answer:
         return await self._port.command(self._ref, Op.RESIGN, [self.token], carry_on=True)
 
-    @asynccontextmanager
-    async def _guarded(self) -> AsyncGenerator[None, None]:
-        async with super()._guarded(), self._attended():
-            yield
+    async def __aenter__(self) -> Self:
+        """Starts to guard the block. Returns itself."""
+        await super().__aenter__()
+        self._attending.start()
+        return self
 
-    @asynccontextmanager
-    async def _attended(self) -> AsyncGenerator[None, None]:
-        """Cancels the block and raises Deposed if another client ends the term."""
-        ended: list[QuorateError] = []
-        raised: BaseException | None = None
-
-        async def attend() -> None:
-            try:
-                await self._port.command(self._ref, Op.ATTEND, [self.token], deferred=True)
-            except SessionLost:
-                return  # The guard of the lease reports it.
-            except QuorateError as error:
-                ended.append(error)
-            else:
-                if self._released:
-                    return
-                text = f"the leadership of {shown_name(self._ref.name)} was ended by another client"
-                ended.append(Deposed(text))
-            group.cancel_scope.cancel()
-
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        """Resigns. Raises SessionLost or Deposed if the term has ended, unless the block raised another
+        error."""
         try:
-            async with anyio.create_task_group() as group:
-                group.start_soon(attend)
-                try:
-                    yield
-                    await self._release_after_success()
-                except BaseException as error:
-                    raised = error
-                    raise
-                finally:
-                    group.cancel_scope.cancel()
-        except BaseExceptionGroup as group_error:
-            # Unwrap the exception group, so that callers see the error that their block raised.
-            if raised is None or group_error.exceptions != (raised,):
-                raise
-        if raised is not None and not _is_cancellation(raised):
-            raise raised
-        if ended:
-            raise ended[0]
+            return await super().__aexit__(kind, error, trace)
+        finally:
+            await self._attending.stop()
+
+    async def _attend(self) -> None:
+        """Cancels the block if another client ends the term."""
+        try:
+            await self._port.command(self._ref, Op.ATTEND, [self.token], deferred=True)
+        except SessionLost:
+            return  # The guard of the lease reports it.
+        except Exception as error:
+            self._cancel_block(error)
+        else:
+            if not self._released:
+                text = f"the leadership of {shown_name(self._ref.name)} was ended by another client"
+                self._cancel_block(Deposed(text))
 
 
-def _is_cancellation(error: BaseException) -> bool:
-    """Whether the error is a cancellation, or an exception group of cancellations only."""
-    cancelled = anyio.get_cancelled_exc_class()
-    if isinstance(error, BaseExceptionGroup):
-        return error.split(cancelled)[1] is None
-    return isinstance(error, cancelled)
+class _Campaign(Taking):
+    """Waits for a term, and runs its block."""
+
+    __slots__ = ("_data", "_election", "_term")
+
+    def __init__(self, election: Election, data: bytes) -> None:
+        self._election: Election | None = election
+        """None once the block was entered."""
+        self._data: Final = data
+        self._term: Term | None = None
+
+    async def __aenter__(self) -> Term:
+        election, self._election = self._election, None
+        if election is None:
+            raise RuntimeError("a campaign is for one block: call campaign() again for another one")
+        self._term = await election._stand(self._data)
+        return await self._term.__aenter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        if self._term is None:
+            raise RuntimeError("a block that was not entered cannot be left")
+        return await self._term.__aexit__(kind, error, trace)
 
 
 class Election(WatchedHandle):
@@ -210,12 +213,7 @@ class Election(WatchedHandle):
     def campaign(self, data: Value = None) -> AbstractAsyncContextManager[Term]:
         """Campaigns and leads for an ``async with`` block; see :class:`Election`. ``data`` is a value of at
         most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does."""
-        return self._campaign(encode_data(data))
-
-    @asynccontextmanager
-    async def _campaign(self, data: bytes) -> AsyncGenerator[Term, None]:
-        async with await self._stand(data) as term:
-            yield term
+        return _Campaign(self, encode_data(data))
 
     async def stand(self, data: Value = None) -> Term:
         """Campaigns without a block: waits until this client leads, and returns the term, which is held until

@@ -96,6 +96,13 @@ class LeaseState:
     """The lease has ended for good: another client may hold the lock."""
 
 
+class Cancellable(Protocol):
+    """A cancel scope, or something else that ends a block."""
+
+    def cancel(self) -> None:
+        """Cancels the block. May be repeated."""
+
+
 class Guard(Protocol):
     """Cancels a scope when a lease is lost, for the time of a ``with`` block."""
 
@@ -122,7 +129,7 @@ class Lease(Protocol):
     def remaining(self) -> float:
         """Seconds until the lease is lost unless it is renewed; 0 if it is lost."""
 
-    def guard(self, scope: anyio.CancelScope) -> Guard:
+    def guard(self, scope: Cancellable) -> Guard:
         """A context manager that cancels ``scope`` when the lease is lost."""
 
     def hold(self) -> None:

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import AsyncGenerator
-from contextlib import AbstractAsyncContextManager, ExitStack, asynccontextmanager, suppress
-from contextvars import ContextVar
+from contextlib import ExitStack, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, NamedTuple, Self, TypeVar
 
 import anyio
 
+from quorate.primitives.blocks import BlockScope, block_scope
+from quorate.primitives.callers import Entry, OpenBlocks, current_task
 from quorate.primitives.errors import Code, InvariantViolation, QuorateError, SessionLost
-from quorate.primitives.handle import ClientPort, Lease, LeaseState, Taking
+from quorate.primitives.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
 from quorate.primitives.records import Answer
 from quorate.primitives.reference import Reference
 from quorate.primitives.together import split_name
@@ -22,20 +22,6 @@ RELEASE_SECONDS: Final = 1.0
 
 RELEASED: Final = "released"
 """The state after a release."""
-
-CALLER: Final[ContextVar[object]] = ContextVar("quorate caller", default=None)
-"""The thread for which a task of a blocking client makes a call. None: the task calls for itself."""
-
-
-def current_caller() -> object:
-    """Returns the task or thread that calls."""
-    caller = CALLER.get()
-    if caller is not None:
-        return caller
-    trio = sys.modules.get("trio")
-    if trio is not None and trio.lowlevel.in_trio_task():
-        return trio.lowlevel.current_task()
-    return sys.modules["asyncio"].current_task()
 
 
 class BoundEntries(dict[bytes, Lease]):
@@ -66,7 +52,7 @@ class _BlockGuard:
 
     __slots__ = ("_entered", "_guard", "_lease", "_scope")
 
-    def __init__(self, lease: Lease, scope: anyio.CancelScope) -> None:
+    def __init__(self, lease: Lease, scope: Cancellable) -> None:
         self._lease: Final = lease
         self._scope: Final = scope
         self._entered: Final = ExitStack()
@@ -99,7 +85,8 @@ class Held(Taking):
     :meta private:
     """
 
-    __slots__ = ("_block", "_guard", "_holds_lease", "_lease", "_port", "_ref", "_released", "token")
+    __slots__ = ("_guard", "_holds_lease", "_lease", "_port", "_reason", "_ref", "_released", "_scope",
+                 "token")  # fmt: skip
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease) -> None:
         self._port: Final = port
@@ -109,7 +96,10 @@ class Held(Taking):
         self._holds_lease = True
         """Whether this object has yet to release the lease."""
         lease.hold()
-        self._block: AbstractAsyncContextManager[None, bool | None] | None = None
+        self._scope: BlockScope | None = None
+        """Cancels its block. None until that is entered."""
+        self._reason: Exception | None = None
+        """Why its block was cancelled, unless the lease was lost."""
         self._guard: _BlockGuard | None = None
         """While its block runs."""
         self.token: Final = token
@@ -202,42 +192,47 @@ class Held(Taking):
         with suppress(QuorateError), anyio.move_on_after(RELEASE_SECONDS, shield=True):
             await self.release()
 
-    @asynccontextmanager
-    async def _guarded(self) -> AsyncGenerator[None, None]:
-        """Cancels the block if the lease is lost, and releases after it."""
-        try:
-            try:
-                with anyio.CancelScope() as scope:
-                    guard = self._guard = _BlockGuard(self._lease, scope)
-                    try:
-                        yield
-                    finally:
-                        self._guard = None
-                        guard.stop()
-            except BaseException as error:
-                await self._release_after_error(error)
-                raise
-            if guard.lost:
-                raise SessionLost(f"the lease under which {self.WHAT} {self._called!r} was held is lost")
-            await self._release_after_success()
-        finally:
-            self._release_lease()
+    def _cancel_block(self, reason: Exception) -> None:
+        """Cancels the block, which then raises ``reason``. Does nothing outside of the block."""
+        if self._scope is not None and self._guard is not None:
+            self._reason = reason
+            self._scope.cancel()
 
     async def __aenter__(self) -> Self:
         """Starts to guard the block. Returns itself."""
-        if self._block is not None:
+        if self._scope is not None:
             raise RuntimeError(f"{self.WHAT} that was granted is for one block")
-        self._block = self._guarded()
-        await self._block.__aenter__()
+        self._scope = block_scope()
+        self._scope.__enter__()
+        self._guard = _BlockGuard(self._lease, self._scope)
         return self
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
         """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
-        if self._block is None:
+        scope, guard, self._guard = self._scope, self._guard, None
+        if scope is None or guard is None:
             raise RuntimeError("a block that was not entered cannot be left")
-        return await self._block.__aexit__(kind, error, trace)
+        try:
+            try:
+                guard.stop()
+                if scope.__exit__(kind, error, trace):
+                    error = None
+                if error is None and self._reason is not None:
+                    raise self._reason
+            except BaseException as raised:
+                await self._release_after_error(raised)
+                raise
+            if error is not None:
+                await self._release_after_error(error)
+                return False
+            if guard.lost:
+                raise SessionLost(f"the lease under which {self.WHAT} {self._called!r} was held is lost")
+            await self._release_after_success()
+            return kind is not None
+        finally:
+            self._release_lease()
 
     def __repr__(self) -> str:
         return f"<grant {self.token} of {self._called!r}, {self.state}>"
@@ -268,8 +263,7 @@ class Acquirer(Taking, Generic[H]):
 
     __slots__ = ()
 
-    _grants: dict[int, list[H]]
-    """By task id: the grants of the blocks that the task is in."""
+    _blocks: OpenBlocks[H]
 
     async def _ask(self, *, wait: bool) -> H | None:
         """Asks for the lock. Returns None if ``wait`` is False and another client holds it or waits for
@@ -294,20 +288,16 @@ class Acquirer(Taking, Generic[H]):
 
     async def __aenter__(self) -> H:
         """Acquires the lock for a block; see :meth:`acquire`."""
+        entry: Entry[H] = Entry(sys._getframe(1), id(current_task()))
         grant = await (await self.acquire()).__aenter__()
-        self._grants.setdefault(anyio.get_current_task().id, []).append(grant)
+        self._blocks.add(entry, grant)
         return grant
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
-        task = anyio.get_current_task().id
-        grants = self._grants[task]
-        grant = grants.pop()
-        if not grants:
-            del self._grants[task]
-        return await grant.__aexit__(kind, error, trace)
+        return await self._blocks.leave(sys._getframe(1), id(current_task())).__aexit__(kind, error, trace)
 
     if not TYPE_CHECKING:  # Type checkers find these mistakes themselves.
 

@@ -6,11 +6,9 @@ from collections.abc import AsyncIterator
 from types import TracebackType
 from typing import NamedTuple, Protocol
 
-import anyio
-
 from quorate.primitives.codec import Key, read_key
 from quorate.primitives.errors import Code
-from quorate.primitives.handle import LINEARIZABLE, LeaseState, ReadLevel, check_revision
+from quorate.primitives.handle import LINEARIZABLE, Cancellable, LeaseState, ReadLevel, check_revision
 from quorate.primitives.holding import Held
 from quorate.primitives.kv_machine import Op, QueryOp
 from quorate.primitives.many import Walk
@@ -54,7 +52,7 @@ class Lasting:
     def __init__(self) -> None:
         self.lost = False
         """Whether a call has found the lease of the entries ended."""
-        self._scope: anyio.CancelScope | None = None
+        self._scope: Cancellable | None = None
 
     @property
     def state(self) -> str:
@@ -65,7 +63,7 @@ class Lasting:
         """Nothing is certain without asking the cluster."""
         return 0.0
 
-    def guard(self, scope: anyio.CancelScope) -> Lasting:
+    def guard(self, scope: Cancellable) -> Lasting:
         """Returns itself. The scope is cancelled when a call finds the lease ended."""
         self._scope = scope
         return self

@@ -11,10 +11,12 @@ from weakref import WeakKeyDictionary
 
 import anyio
 
+from quorate.primitives.callers import OpenBlocks, current_callers
 from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import (
     LINEARIZABLE,
+    Cancellable,
     ClientPort,
     Guard,
     Handle,
@@ -24,7 +26,7 @@ from quorate.primitives.handle import (
     to_ttl_ms,
     together,
 )
-from quorate.primitives.holding import Acquirer, Held, Holder, current_caller
+from quorate.primitives.holding import Acquirer, Held, Holder
 from quorate.primitives.ids import Revision
 from quorate.primitives.lock_machine import HOLDING, LockMachine, Op, QueryOp
 from quorate.primitives.records import U64, Answer
@@ -134,7 +136,7 @@ class Lock(Handle, Acquirer[Grant]):
     TYPE = LockMachine.TYPE
     NAME = LockMachine.NAME
 
-    __slots__ = ("_delay_ms", "_grants", "_reentrant")
+    __slots__ = ("_blocks", "_delay_ms", "_reentrant")
 
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, reentrant: bool = False,
@@ -143,21 +145,22 @@ class Lock(Handle, Acquirer[Grant]):
         super().__init__(port, namespace, name, partitions=0, read=read)
         self._reentrant: Final = reentrant
         self._delay_ms: Final = to_ttl_ms(delay, "delay")
-        self._grants = {}
+        self._blocks = OpenBlocks()
 
     async def _ask(self, *, wait: bool) -> Grant | None:
         if not self._reentrant:
             granted = await self._acquire(wait=wait)
             return None if granted is None else Grant(self._port, self._ref, *granted)
         not_in_transactions(self._port, _REENTRANT)
-        place = (self.namespace, self._ref.name, current_caller())
+        places = [(self.namespace, self._ref.name, caller) for caller in current_callers()]
         of_client = _ENTERED.setdefault(self._port, {})
-        entries = of_client.get(place)
-        if entries is None or entries.lease.state == LeaseState.LOST:
+        held = (of_client[place] for place in places if place in of_client)
+        entries = next((one for one in held if one.lease.state != LeaseState.LOST), None)
+        if entries is None:
             granted = await self._acquire(wait=wait)
             if granted is None:
                 return None
-            entries = _Entries(of_client, place, *granted)
+            entries = _Entries(of_client, places[-1], *granted)
         return Grant(self._port, self._ref, entries.token, entries.lease, entries)
 
     async def _acquire(self, *, wait: bool) -> tuple[int, Lease] | None:
@@ -201,7 +204,7 @@ class _Leases:
     def remaining(self) -> float:
         return min(lease.remaining() for lease in self._leases)
 
-    def guard(self, scope: anyio.CancelScope) -> Guard:
+    def guard(self, scope: Cancellable) -> Guard:
         return _Guards([lease.guard(scope) for lease in self._leases])
 
     def hold(self) -> None:
@@ -240,8 +243,9 @@ class HeldLocks(Held):
 
     ``async with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once.
 
-    ``token`` is the highest of their fencing tokens. It is higher than that of all earlier holders of the
-    same locks, so it protects a resource that is always used under the same locks.
+    Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
+    protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
+    which a resource that has seen ``token`` would reject.
     """
 
     WHAT = "one of the locks"
@@ -295,7 +299,7 @@ class Locks(Acquirer[HeldLocks]):
     ```
     """
 
-    __slots__ = ("_grants", "_locks", "_port")
+    __slots__ = ("_blocks", "_locks", "_port")
 
     def __init__(
         self, port: ClientPort, namespace: str, names: Sequence[str], delay: float | None = None
@@ -306,7 +310,7 @@ class Locks(Acquirer[HeldLocks]):
             raise ValueError("no lock is named")
         self._port: Final = port
         self._locks: Final = [by_name[name] for name in sorted(by_name)]
-        self._grants = {}
+        self._blocks = OpenBlocks()
 
     async def _ask(self, *, wait: bool) -> HeldLocks | None:
         grants: list[Grant] = []

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeVar
 from quorate.primitives import entries
 from quorate.primitives.cached_map import CachedMap as CachedMap
 from quorate.primitives.cached_map import Caching
+from quorate.primitives.callers import OpenBlocks
 from quorate.primitives.codec import (
     Key,
     Value,
@@ -525,14 +526,14 @@ class KeyLock(Acquirer[KeyGrant]):
     """The lock of one key of a map. It works like :class:`~quorate.primitives.lock.Lock`:
     ``async with m.lock(key) as grant:`` holds it for a block."""
 
-    __slots__ = ("_grants", "_key", "_port", "_read", "_ref")
+    __slots__ = ("_blocks", "_key", "_port", "_read", "_ref")
 
     def __init__(self, port: ClientPort, ref: Reference, key: bytes, read: ReadLevel) -> None:
         self._port: Final = port
         self._ref: Final = ref
         self._key: Final = key
         self._read: Final = read
-        self._grants = {}
+        self._blocks = OpenBlocks()
 
     async def _ask(self, *, wait: bool) -> KeyGrant | None:
         partition = await partition_of(self._port, self._ref, self._key)

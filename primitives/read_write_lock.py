@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Final
 
+from quorate.primitives.callers import OpenBlocks
 from quorate.primitives.errors import Code
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, Handle, Lease, LeaseState, ReadLevel
 from quorate.primitives.holding import Acquirer, Held
@@ -78,12 +79,12 @@ async def _ask(port: ClientPort, ref: Reference, op: int, *, wait: bool) -> tupl
 class ReadLock(Acquirer[ReadGrant]):
     """The reading side of a read-write lock: ``async with lock.read():`` holds it for a block."""
 
-    __slots__ = ("_grants", "_port", "_ref")
+    __slots__ = ("_blocks", "_port", "_ref")
 
     def __init__(self, port: ClientPort, ref: Reference) -> None:
         self._port: Final = port
         self._ref: Final = ref
-        self._grants = {}
+        self._blocks = OpenBlocks()
 
     async def _ask(self, *, wait: bool) -> ReadGrant | None:
         granted = await _ask(self._port, self._ref, Op.READ, wait=wait)
@@ -93,12 +94,12 @@ class ReadLock(Acquirer[ReadGrant]):
 class WriteLock(Acquirer[WriteGrant]):
     """The writing side of a read-write lock: ``async with lock.write():`` holds it for a block."""
 
-    __slots__ = ("_grants", "_port", "_ref")
+    __slots__ = ("_blocks", "_port", "_ref")
 
     def __init__(self, port: ClientPort, ref: Reference) -> None:
         self._port: Final = port
         self._ref: Final = ref
-        self._grants = {}
+        self._blocks = OpenBlocks()
 
     async def _ask(self, *, wait: bool) -> WriteGrant | None:
         granted = await _ask(self._port, self._ref, Op.WRITE, wait=wait)

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
+from quorate.primitives.callers import OpenBlocks
 from quorate.primitives.errors import Code, ConfigMismatch, QuorateError
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, Handle, Lease, ReadLevel, check_int64
 from quorate.primitives.holding import Acquirer, Held
@@ -119,7 +120,7 @@ class Semaphore(Handle, Acquirer[Permit]):
     NAME = SemaphoreMachine.NAME
     SETTING = "permits"
 
-    __slots__ = ("_first", "_grants")
+    __slots__ = ("_blocks", "_first")
 
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, permits: int | None = None,
@@ -128,7 +129,7 @@ class Semaphore(Handle, Acquirer[Permit]):
         config = None if permits is None else U64.pack(_count(permits))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
         self._first: Final = permits or 1
-        self._grants = {}
+        self._blocks = OpenBlocks()
 
     async def acquire(self, permits: int = 1) -> Permit:
         """Waits until this many permits are free and no earlier call waits for some, and takes them.

@@ -6,12 +6,10 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Any, Final, NoReturn, Protocol
 
-import anyio
-
 from quorate.bench.world.tasks import Cancelled, Future
 from quorate.primitives.errors import Code, InvariantViolation, SessionLost
 from quorate.primitives.gathering import Gathering
-from quorate.primitives.handle import ReadLevel
+from quorate.primitives.handle import Cancellable, ReadLevel
 from quorate.primitives.ids import SlotId
 from quorate.primitives.position import Position
 from quorate.primitives.records import Answer
@@ -61,7 +59,7 @@ class SimLease:
     def remaining(self) -> float:
         return self._lease.clock.remaining_ms(self._owner.now_ms()) / 1000
 
-    def guard(self, scope: anyio.CancelScope) -> NoReturn:
+    def guard(self, scope: Cancellable) -> NoReturn:
         """Not available: blocks need an event loop."""
         raise InvariantViolation("there are no cancel scopes in the simulated world")
 

@@ -13,7 +13,8 @@ import trio
 
 from quorate.ops import logs
 from quorate.ops.nodes.replica import ReplicaConfig, checked_config
-from quorate.router.blocking.client import client_of, end_with
+from quorate.router.blocking.client import client_of
+from quorate.router.blocking.connection import Sessions
 from quorate.router.blocking.handles import Client
 from quorate.router.blocking.waits import reached
 from quorate.router.certificates import Credentials
@@ -49,7 +50,8 @@ class Replica:
         self._name: Final = checked.name
         self._data: Final = checked.data
         self._has_begun = False
-        self._clients: Final[WeakSet[Client]] = WeakSet()
+        self._sessions: Final[WeakSet[Sessions]] = WeakSet()
+        """Those of the clients, which a handle may outlive."""
 
     @property
     def name(self) -> str:
@@ -76,8 +78,8 @@ class Replica:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Closes the clients and stops the node. Raises the error of a node that has failed."""
-        for client in tuple(self._clients):
-            client.close()
+        for sessions in tuple(self._sessions):
+            sessions.connection.close()
         self._node.stop()
         self._node.join()
         failure = self._node.ended.exception()
@@ -108,8 +110,8 @@ class Replica:
         )  # fmt: skip
         connect()  # Raises ValueError now, not at the first call.
         client = client_of(connect, namespace)
-        self._clients.add(client)
-        self._node.ended.add_done_callback(partial(_end_client, ref(client)))
+        self._sessions.add(client._sessions)
+        self._node.ended.add_done_callback(partial(_end_client, ref(client._sessions)))
         return client
 
     async def _dial(self, address: str) -> ByteLink:
@@ -126,8 +128,8 @@ class Replica:
         return f"<replica {self._name} at {self._data}>"
 
 
-def _end_client(client: ref[Client], ended: Future[None]) -> None:
+def _end_client(sessions: ref[Sessions], ended: Future[None]) -> None:
     """Ends a client whose node has failed, because its calls would wait for ever."""
-    found, failure = client(), ended.exception()
+    found, failure = sessions(), ended.exception()
     if found is not None and isinstance(failure, Exception):
-        end_with(found, failure)
+        found.connection.fail(failure)

@@ -15,6 +15,7 @@ from quorate.ops.exits import Failure
 from quorate.ops.nodes.config import Leaders, Options, settings
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.serve import node_config
+from quorate.primitives.blocks import for_any_task
 from quorate.router.certificates import Tls
 from quorate.router.client.client import Client
 from quorate.shards.node.embedding import LocalNode, local_client, local_node
@@ -123,7 +124,7 @@ class Replica:
             raise RuntimeError("a Replica can be entered only once; create a new one")
         if self._level is not None:
             logs.configure(self._level)
-        self._block = local_node(self._config)
+        self._block = for_any_task(local_node(self._config))
         self._node = await self._block.__aenter__()
         return self
 

@@ -19,9 +19,10 @@ from weakref import WeakSet
 
 import trio
 
+from quorate.primitives.callers import CALLER
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, QuorateError, SessionLost, Unavailable
 from quorate.primitives.handle import Handle, together
-from quorate.primitives.holding import CALLER, RELEASE_SECONDS, Held
+from quorate.primitives.holding import RELEASE_SECONDS, Held
 from quorate.router.blocking.waits import reached
 from quorate.router.client.client import Client
 from quorate.router.client.deliveries import DELIVERY, Delivery
@@ -523,8 +524,13 @@ class Connection:
         reason = f"; {unreachable(failures)}" if failures else ""
         return TimeoutError(f"{call} took longer than {call.timeout:g} s{reason}")
 
+    @property
+    def is_own_thread(self) -> bool:
+        """Whether the caller runs in the connection's thread, where it cannot wait for a call."""
+        return threading.current_thread() is self._thread
+
     def _forbid_own_thread(self) -> None:
-        if threading.current_thread() is self._thread:
+        if self.is_own_thread:
             raise RuntimeError(
                 "a blocking call on the client's own thread would wait for itself: callbacks must hand it to"
                 " another thread, or use client.submit"

@@ -3305,8 +3305,9 @@ class HeldLocks(Held):
 
     ``with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once.
 
-    ``token`` is the highest of their fencing tokens. It is higher than that of all earlier holders of the
-    same locks, so it protects a resource that is always used under the same locks.
+    Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
+    protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
+    which a resource that has seen ``token`` would reject.
     """
 
     @property

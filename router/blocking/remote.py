@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
@@ -15,6 +16,7 @@ from weakref import finalize
 import trio
 
 from quorate.primitives import holding
+from quorate.primitives.callers import Entry, OpenBlocks
 from quorate.primitives.gathering import Gathering
 from quorate.primitives.handle import LeaseState
 from quorate.primitives.position import Position
@@ -279,7 +281,9 @@ class Held(Remote):
 def _leave(
     sessions: Sessions, connection: Connection, block: Block, raised: type[BaseException] | None
 ) -> None:
-    if sessions.connection is connection:
+    if connection.is_own_thread:  # The garbage collector closes a generator in any thread.
+        connection.post(block.leave_soon, raised)
+    elif sessions.connection is connection:
         try:
             connection.wait(Call(block.leave, (raised,)))
         except BaseException:
@@ -294,8 +298,7 @@ class Acquirer(Remote, Generic[H]):
 
     def __init__(self, sessions: Sessions, path: Path | None, inner: Any = None) -> None:
         super().__init__(sessions, path, inner)
-        self._grants: Final[dict[int, list[H]]] = {}
-        """By thread: the grants of the blocks that the thread is in."""
+        self._blocks: Final[OpenBlocks[H]] = OpenBlocks()
 
     def acquire(self, *, timeout: float | None = None) -> H:
         """Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
@@ -323,32 +326,26 @@ class Acquirer(Remote, Generic[H]):
                 await block.enter()
             return block
 
-        grants = self._grants.setdefault(threading.get_ident(), [])
-        count = len(grants)
+        entry: Entry[H] = Entry(sys._getframe(1), threading.get_ident())
 
         def entered(block: Block) -> H:
             held = block.value
             grant: H = _KINDS[type(held).__name__](self._sessions, None, held, block)
-            grants.append(grant)
+            self._blocks.add(entry, grant)
             return grant
 
         try:
             found: H = self._connection.wait(Call(enter, what=lock.acquire, made=entered))
             return found
         except BaseException:
-            del grants[count:]  # Otherwise an outer block would leave this one instead of its own.
+            self._blocks.discard(entry)  # Otherwise an outer block would leave this one instead of its own.
             raise
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
-        thread = threading.get_ident()
-        grants = self._grants[thread]
-        grant = grants.pop()
-        if not grants:
-            del self._grants[thread]
-        grant.__exit__(kind, error, trace)
+        self._blocks.leave(sys._getframe(1), threading.get_ident()).__exit__(kind, error, trace)
 
     if not TYPE_CHECKING:  # Type checkers find this mistake themselves.
 
@@ -664,6 +661,9 @@ class ClientBase(Remote):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Closes the client. Raises the error that ended it before, unless the block raised another."""
+        if self._sessions.connection.is_own_thread:  # The garbage collector closes a generator in any thread.
+            self._sessions.connection.stop()
+            return
         self.close()
         if kind is None:
             self._sessions.connection.check()

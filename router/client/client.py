@@ -12,6 +12,7 @@ from random import Random, SystemRandom
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from quorate.primitives.blocks import for_any_task
 from quorate.primitives.codec import check_name, check_namespace, decode_value
 from quorate.primitives.errors import InvariantViolation, ProtocolError, SessionLost, Unavailable
 from quorate.primitives.gathering import Gathering
@@ -181,7 +182,7 @@ class _Connection(AbstractAsyncContextManager["Client"]):
         if self._block is not None:
             raise RuntimeError("a connection can be entered only once; call quorate.connect again")
         driver = self._driver()
-        self._block = driver.running()
+        self._block = for_any_task(driver.running())
         await self._block.__aenter__()
         return Client(driver, self._namespace, self._tracer)
 

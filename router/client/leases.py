@@ -6,8 +6,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Final
 
-import anyio
-
+from quorate.primitives.handle import Cancellable
 from quorate.router.session.leases import SlotLease
 
 Clock = Callable[[], int]
@@ -32,7 +31,7 @@ class HeldLease:
         """Seconds until the lease is lost unless it is renewed; 0 once it is lost."""
         return self._lease.clock.remaining_ms(self._clock()) / 1000
 
-    def guard(self, scope: anyio.CancelScope) -> LeaseGuard:
+    def guard(self, scope: Cancellable) -> LeaseGuard:
         """Returns a context manager that cancels ``scope`` when the lease is lost, and then sets its
         ``lost``."""
         return LeaseGuard(self._lease, self._clock, scope)
@@ -51,7 +50,7 @@ class LeaseGuard:
 
     __slots__ = ("_clock", "_lease", "_scope", "lost")
 
-    def __init__(self, lease: SlotLease, clock: Clock, scope: anyio.CancelScope) -> None:
+    def __init__(self, lease: SlotLease, clock: Clock, scope: Cancellable) -> None:
         self._lease: Final = lease
         self._clock: Final = clock
         self._scope: Final = scope

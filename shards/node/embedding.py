@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import trio
 
+from quorate.primitives.blocks import for_any_task
 from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.ids import SLOTS
@@ -92,23 +93,21 @@ class EmbeddedBlock(AbstractAsyncContextManager[Client]):
         self._namespace: Final = namespace
         self._name: Final = name
         self._tracing: Final = tracing
-        self._block: AsyncExitStack | None = None
+        self._block: AbstractAsyncContextManager[Client] | None = None
         self.failed: Failed | None = None
         """Under trio: called with the node's error before the block is cancelled."""
 
     async def __aenter__(self) -> Client:
         if self._block is not None:
             raise RuntimeError("this block was entered before; call quorate.embedded again")
-        async with AsyncExitStack() as stack:
-            self._block = stack
-            node = await stack.enter_async_context(local_node(self._config, self.failed))
-            await node.wait_ready()
-            client = await stack.enter_async_context(local_client(
-                node, session_timeout=self._session_timeout, namespace=self._namespace, name=self._name,
-                tracing=self._tracing,
-            ))  # fmt: skip
-            self._block = stack.pop_all()
-        return client
+        self._block = for_any_task(_NodeAndClient(self._config, self.failed, self._client_of))
+        return await self._block.__aenter__()
+
+    def _client_of(self, node: LocalNode) -> AbstractAsyncContextManager[Client]:
+        return local_client(
+            node, session_timeout=self._session_timeout, namespace=self._namespace, name=self._name,
+            tracing=self._tracing,
+        )  # fmt: skip
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -127,6 +126,33 @@ class EmbeddedBlock(AbstractAsyncContextManager[Client]):
 
         def __exit__(self, *_: object) -> None:
             """Python asks for it before it calls ``__enter__``."""
+
+
+@uninterrupted
+class _NodeAndClient(AbstractAsyncContextManager[Client]):
+    """Starts a node and then its client, and ends them in the other order."""
+
+    def __init__(
+        self, config: NodeConfig, failed: Failed | None,
+        client_of: Callable[[LocalNode], AbstractAsyncContextManager[Client]],
+    ) -> None:  # fmt: skip
+        self._config: Final = config
+        self._failed: Final = failed
+        self._client_of: Final = client_of
+        self._entered = AsyncExitStack()
+
+    async def __aenter__(self) -> Client:
+        async with AsyncExitStack() as stack:
+            node = await stack.enter_async_context(local_node(self._config, self._failed))
+            await node.wait_ready()
+            client = await stack.enter_async_context(self._client_of(node))
+            self._entered = stack.pop_all()
+        return client
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        return await self._entered.__aexit__(kind, error, trace)
 
 
 class LocalNode(Protocol):

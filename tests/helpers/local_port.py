@@ -8,12 +8,11 @@ from collections.abc import Sequence
 from types import TracebackType
 from typing import Any
 
-import anyio
 import trio
 
 from quorate.primitives.errors import ERRORS, Code, QuorateError, SessionLost, TypeMismatch
 from quorate.primitives.gathering import Gathering
-from quorate.primitives.handle import Causal, ClientPort, LeaseState, ReadLevel
+from quorate.primitives.handle import Cancellable, Causal, ClientPort, LeaseState, ReadLevel
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found, lookup_query
 from quorate.primitives.ids import CATALOG_ID, PrimitiveId, SlotId
 from quorate.primitives.position import Position
@@ -45,7 +44,7 @@ class LocalLease:
     def remaining(self) -> float:
         return 0.0 if self.state == LeaseState.LOST else 10.0
 
-    def guard(self, scope: anyio.CancelScope) -> LocalGuard:
+    def guard(self, scope: Cancellable) -> LocalGuard:
         return LocalGuard(self, scope)
 
     def hold(self) -> None:
@@ -64,7 +63,7 @@ class LocalLease:
 class LocalGuard:
     """Cancels a scope when its lease is lost."""
 
-    def __init__(self, lease: LocalLease, scope: anyio.CancelScope) -> None:
+    def __init__(self, lease: LocalLease, scope: Cancellable) -> None:
         self.lease = lease
         self.scope = scope
         self.lost = False

@@ -138,8 +138,11 @@ def test_a_replica_waits_for_the_others_only_as_long_as_it_is_told(tmp_path: Pat
         assert replica.name == "n1"
         with pytest.raises(TimeoutError):
             replica.ready(timeout=0.1)
+        counter = replica.client().counter("c")
         with pytest.raises(TimeoutError):
-            replica.client().counter("c").increment(timeout=0.1)
+            counter.increment(timeout=0.1)
+    with pytest.raises(quorate.ClientClosed):
+        counter.increment(timeout=0.1)
     with pytest.raises(RuntimeError, match="only once"), replica:
         raise AssertionError("entered again")
     with pytest.raises(ValueError, match="not a valid node name"):

@@ -1,0 +1,279 @@
+"""A block gives back what it holds and disturbs no other task, whichever task or thread leaves it."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+import anyio
+import pytest
+import trio
+
+import quorate
+import quorate.blocking
+from quorate import Client, SessionLost
+from quorate.testing import cluster
+from tests.helpers.loops import both_loops
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture(scope="module")
+def node_url() -> Iterator[str]:
+    with cluster(1) as running:
+        yield running.url
+
+
+@pytest.fixture
+def url(node_url: str) -> str:
+    """With a namespace of the test's own."""
+    return f"{node_url.rstrip('/')}/n{uuid4().hex}"
+
+
+@asynccontextmanager
+async def connected(url: str) -> AsyncIterator[Client]:
+    """A client whose session outlasts the guard, so that no expiry frees anything."""
+    with anyio.fail_after(GUARD_S):
+        async with quorate.connect(url, session_timeout=10 * GUARD_S) as client:
+            yield client
+
+
+async def in_other_task(call: Callable[[], Awaitable[object]]) -> None:
+    async def run() -> None:
+        await call()
+
+    async with anyio.create_task_group() as group:
+        group.start_soon(run)
+
+
+async def blocks_of(client: Client) -> list[Any]:
+    """One block of every type."""
+    await client.work_queue("tasks").submit(1)
+    return [
+        client.lock("lock"), client.lock("again", reentrant=True), client.locks("a", "b"),
+        client.read_write_lock("r").read(), client.read_write_lock("w").write(), client.semaphore("one"),
+        client.map("keys").lock("key"), client.election("leader").campaign(), client.map("cached").cached(),
+        await client.group("group").join("member"), await client.work_queue("tasks").take(),
+        await client.kv("kv").grant(), await client.barrier("round", parties=1).enter(),
+        client.map("keys").watch(),
+    ]  # fmt: skip
+
+
+async def check_free(client: Client) -> None:
+    for lock in (
+        client.lock("lock"), client.lock("again"), client.locks("a", "b"),
+        client.read_write_lock("r").write(),
+        client.read_write_lock("w").write(), client.semaphore("one"), client.map("keys").lock("key"),
+    ):  # fmt: skip
+        grant = await lock.try_acquire()
+        assert grant is not None, lock
+        await grant.release()
+    assert await client.election("leader").leader() is None
+    assert await client.group("group").member("member") is None
+
+
+async def rows(block: Any) -> AsyncGenerator[Any, None]:
+    async with block as held:
+        yield held
+        await anyio.sleep_forever()
+
+
+@both_loops
+async def test_another_task_closes_generators_in_any_order(url: str) -> None:
+    async with connected(url) as client:
+        generators = [rows(block) for block in await blocks_of(client)]
+        for generator in generators:
+            with anyio.fail_after(GUARD_S):  # A scope of the reader, which ends before the block.
+                await anext(generator)
+        for generator in generators:
+            await in_other_task(generator.aclose)
+        await check_free(client)
+        assert (await client.work_queue("tasks").take()).attempt == 1
+
+
+@both_loops
+async def test_another_task_closes_an_exit_stack(url: str) -> None:
+    async with connected(url) as client:
+        stack = AsyncExitStack()
+        for block in await blocks_of(client):
+            await in_other_task(lambda: stack.enter_async_context(block))  # noqa: B023
+        await stack.aclose()
+        await check_free(client)
+
+
+@pytest.mark.filterwarnings("ignore:Async generator:ResourceWarning")
+@both_loops
+async def test_the_generator_of_a_reader_that_failed_is_collected(url: str) -> None:
+    async def read() -> None:
+        generator = rows(lock)
+        await anext(generator)
+        raise KeyError
+
+    async with connected(url) as client:
+        lock = client.lock("lock")
+        with pytest.raises(ExceptionGroup):
+            await in_other_task(read)
+        await anyio.wait_all_tasks_blocked()
+        gc.collect()
+        await (await client.lock("lock").acquire()).release()
+        await anyio.wait_all_tasks_blocked()
+
+
+@both_loops
+async def test_each_block_of_a_shared_handle_releases_its_own_permit(url: str) -> None:
+    class Wrapper:
+        async def __aenter__(self) -> Any:
+            return await permits.__aenter__()
+
+        async def __aexit__(self, *error: Any) -> None:
+            await permits.__aexit__(*error)
+
+    async with connected(url) as client:
+        permits = client.semaphore("permits", permits=10)
+        blocks: list[tuple[Any, Callable[[], Awaitable[object]]]] = []
+        for _ in range(3):
+            for generator in rows(permits), rows(Wrapper()):
+                blocks.append((await anext(generator), generator.aclose))
+            async with AsyncExitStack() as stack:
+                blocks.append((await stack.enter_async_context(permits), stack.pop_all().aclose))
+        async with permits as own:
+            for at in (4, 0, 6, 2, 0, 2, 1, 1, 0):
+                _, close = blocks.pop(at)
+                await (in_other_task(close) if at % 2 else close())
+                tokens = {holder.token async for holder in permits.holders()}
+                assert tokens == {own.token, *(permit.token for permit, _ in blocks)}
+
+
+@both_loops
+async def test_a_lost_lock_cancels_the_generator_and_not_its_reader(url: str) -> None:
+    async def read_on() -> None:
+        with pytest.raises(SessionLost):
+            await anext(generator)
+        await anyio.lowlevel.checkpoint()
+
+    async with connected(url) as client:
+        for is_same_task in True, False:
+            generator = rows(client.lock("lock"))
+            grant = await anext(generator)
+            client.session.lose()
+            await client.counter("work of the reader").increment()
+            assert grant.lost
+            await (read_on() if is_same_task else in_other_task(read_on))
+        await anyio.wait_all_tasks_blocked()
+
+
+@both_loops
+async def test_lost_locks_on_an_exit_stack_cancel_its_task_but_no_shield(url: str) -> None:
+    steps = []
+    async with connected(url) as client:
+        with pytest.raises(SessionLost):
+            async with AsyncExitStack() as stack:
+                for name in "ab":
+                    with anyio.fail_after(GUARD_S):
+                        await stack.enter_async_context(client.lock(name))
+                async with anyio.create_task_group() as group:
+                    group.start_soon(anyio.sleep_forever)
+                    with anyio.CancelScope(shield=True):
+                        client.session.lose()
+                        steps.append(await client.counter("shielded").increment())
+                steps.append(0)
+        assert steps == [1]
+        await anyio.wait_all_tasks_blocked()
+
+
+@both_loops
+async def test_a_deposed_leader_on_an_exit_stack_is_cancelled(url: str) -> None:
+    async with connected(url) as client:
+        election = client.election("leader")
+        with pytest.raises(quorate.Deposed):
+            async with AsyncExitStack() as stack:
+                await election.evict((await stack.enter_async_context(election.campaign())).id)
+                await anyio.sleep_forever()
+        await anyio.wait_all_tasks_blocked()
+
+
+@both_loops
+async def test_another_task_closes_a_client_and_an_embedded_node(url: str, tmp_path: Path) -> None:
+    async with connected(url) as other:
+        for block in quorate.connect(url, session_timeout=10 * GUARD_S), quorate.embedded(tmp_path, groups=1):
+            generator = rows(block)
+            client = await anext(generator)
+            await client.lock("lock").acquire()
+            await in_other_task(generator.aclose)
+            with pytest.raises(quorate.ClientClosed):
+                await client.counter("counter").increment()
+            await (await other.lock("lock").acquire()).release()
+
+
+@pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
+def test_the_end_of_the_loop_closes_open_generators(
+    url: str, run: Callable[[Any], None], caplog: pytest.LogCaptureFixture
+) -> None:
+    async def leading() -> AsyncGenerator[None, None]:
+        connection = quorate.connect(url, session_timeout=10 * GUARD_S)
+        async with connection as client, client.lock("lock"), client.election("leader").campaign():
+            yield
+
+    generator = leading()
+
+    async def main() -> None:
+        await anext(generator)
+
+    run(main)
+    assert not caplog.records
+    with quorate.blocking.connect(url) as client:
+        assert client.lock("lock").acquire(timeout=GUARD_S)
+
+
+def test_wait_for_enters_a_reentrant_lock_again_and_another_task_does_not(url: str) -> None:
+    async def main() -> None:
+        async def helper() -> int:
+            async with await asyncio.wait_for(lock.acquire(), GUARD_S) as grant:
+                return grant.token
+
+        async with connected(url) as client:
+            lock = client.lock("account", reentrant=True)
+            async with await asyncio.wait_for(lock.acquire(), GUARD_S) as first, lock as second:
+                assert first.token == second.token == await asyncio.wait_for(helper(), GUARD_S)
+                assert await asyncio.create_task(lock.try_acquire()) is None
+            assert await lock.holder() is None
+
+    asyncio.run(main())
+
+
+def blocking_rows(block: Any) -> Generator[Any, None, None]:
+    with block as held:
+        yield held
+
+
+def test_another_thread_leaves_blocks_of_a_shared_handle(url: str) -> None:
+    with quorate.blocking.connect(url) as client, ThreadPoolExecutor(1) as thread:
+        permits = client.semaphore("permits", permits=10)
+        blocks: list[tuple[Any, Callable[[], None]]] = []
+        for _ in range(2):
+            generator, stack = blocking_rows(permits), ExitStack()
+            blocks += [(next(generator), generator.close), (stack.enter_context(permits), stack.close)]
+        with permits as own:
+            for at in (1, 0, 1, 0):
+                thread.submit(blocks.pop(at)[1]).result()
+                tokens = {holder.token for holder in permits.holders()}
+                assert tokens == {own.token, *(permit.token for permit, _ in blocks)}
+
+
+def test_the_clients_own_thread_closes_a_generator(url: str) -> None:
+    """The garbage collector runs in any thread."""
+    with quorate.blocking.connect(url, session_timeout=10 * GUARD_S) as client:
+        generator = blocking_rows(client.lock("lock"))
+        next(generator)
+        events = client.map("map").watch()
+        closing = client.submit(events.each, lambda _: (generator.close(), events.close()))
+        client.map("map").put("key", 1)
+        closing.result(GUARD_S)
+        assert client.lock("lock").acquire(timeout=GUARD_S)
