@@ -76,6 +76,9 @@ class SessionOp:
     command took no effect. Otherwise the answer is that of the command, which was applied first.
 
     Older releases do not know this operation and answer BAD_REQUEST, too. Keep that answer."""
+    JOIN: Final = 3
+    """``[incarnation]``, with sequence 0: the command's registration takes over the client's row in a slot
+    that has moved, or begins one. See ``host/joining.py``."""
 
 
 class MoveStep:

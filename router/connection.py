@@ -103,9 +103,12 @@ class Capabilities(NamedTuple):
 
 MOVES: Final = "moves"
 """The feature of following slots to other groups: keepalives name slots and the version of the shard map."""
+JOINS: Final = "joins"
+"""The feature of slots that join a client's registration in their new group: the shard map comes with the
+cluster's level, which says whether groups take JOIN."""
 TRACES: Final = "traces"
 """The feature of naming the traces that requests belong to."""
-CAPABILITIES: Final = Capabilities(VERSION, VERSION, (MOVES, TRACES))
+CAPABILITIES: Final = Capabilities(VERSION, VERSION, (MOVES, TRACES, JOINS))
 """Versions and features of this release, as a client and as a node."""
 
 

@@ -99,8 +99,8 @@ ENVELOPES: Final[dict[int, str]] = {
     FrameKind.HELLO: "[2, name]",
     FrameKind.WELCOME: "[version, cluster id, node id, boot id, map version]",
     FrameKind.REFUSED: "[code, text]",
-    FrameKind.MAP_REQUEST: "[] or [map version]",
-    FrameKind.MAP: "[]",
+    FrameKind.MAP_REQUEST: "[] or [map version]; with the feature 'joins' [map version, true]",
+    FrameKind.MAP: "[], or [level] if the request had two items",
     FrameKind.KEEPALIVE: (
         "[n, session id, [[group, session number], …]]; with the feature 'moves' [[group, session number,"
         " slot, map version], …]"

@@ -22,6 +22,7 @@ from quorate.primitives.host.export import SlotExport
 from quorate.primitives.host.history import HISTORY_LIMITS, Histories, History, HistoryLimits
 from quorate.primitives.host.inspection import Inspection
 from quorate.primitives.host.instances import Instances
+from quorate.primitives.host.joining import join
 from quorate.primitives.host.layout import (
     HOST_ID,
     HOST_TARGET,
@@ -32,7 +33,7 @@ from quorate.primitives.host.layout import (
     after,
     host_prefix,
 )
-from quorate.primitives.host.levels import LEVEL_OF_SUCCESSION, Levels
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS, LEVEL_OF_SUCCESSION, Levels
 from quorate.primitives.host.moves import FROZEN, Moves
 from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS, Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import DueTimer, Frozen, Slots
@@ -64,6 +65,7 @@ from quorate.primitives.records import (
     Query,
     Record,
     Register,
+    SessionOp,
     Type,
     decode_entry,
     decode_record,
@@ -448,7 +450,7 @@ class Applier:
         for record in records:
             context.revision += 1  # type: ignore[assignment]  # avoids a call of Revision
             if type(record) is Command:
-                answers.append(commands.apply(record))
+                answers.append(commands.apply(record) if record.sequence else self._join(record))
             elif type(record) is CommandBatch:
                 answers.append(commands.apply_batch(record))
             elif type(record) is Move:
@@ -484,10 +486,23 @@ class Applier:
 
     def _register(self, record: Register) -> bytes:
         self._tables.begin()
-        code, number, former = self._sessions.register(record, self._context.revision)
+        code, number, former = self._sessions.register(record, self._context.revision, self._context.level)
         if former is not None:
             self._end(former)
         return encode_answer(code, number or self._context.revision)
+
+    def _join(self, command: Command) -> bytes | None:
+        """Applies a command with the sequence 0, which only JOIN may have."""
+        is_join = command.type == Type.SESSION and command.op == SessionOp.JOIN
+        if not is_join or self._context.level < LEVEL_OF_HOLDS:
+            return self._commands.apply(command)
+        if self._owned.get(command.slot) != command.epoch:
+            return self._refusal(Code.WRONG_SLOT)
+        code, spent = join(self._sessions, command, self._context.revision)
+        self._tables.begin()
+        for session in spent:
+            self._end(session)
+        return self._refusal(code)
 
     def _close(self, record: Close) -> bytes:
         session = self._sessions.find(record.session_id, record.number)

@@ -24,6 +24,7 @@ from quorate.primitives.host.export import (
 from quorate.primitives.host.history import Histories
 from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import HostTable, after, host_prefix, table_prefix
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.host.sessions import Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.host.staging import (
@@ -281,13 +282,17 @@ class Moves:
         session = Session(number, session_id, count, timeout_ms)
         session.alive = state != ENDED and not has_ended
         session.closing = state == CLOSING
-        own = self._sessions.own(session_id)
+        own, barred = self._sessions.own(session_id), []
         for slot, there, used in NUMBERED.iter_unpack(row[INHERITED.size :]):
             dedup = self._sessions.stored_dedup(there, slot)
             self._sessions.attach(session, dedup, used if count & FOLLOWS else 0)
             if own is not None and own.number == used:
-                own.barred = (*own.barred, slot)
-                self._sessions.touch_session(own)
+                barred.append(slot)
+        if own is not None and barred:
+            slots = (*own.barred, *barred)
+            # A slot may return any number of times.
+            own.barred = tuple(dict.fromkeys(slots)) if self._context.level >= LEVEL_OF_HOLDS else slots
+            self._sessions.touch_session(own)
         self._sessions.inherit(session)
         if session.alive:
             self._arrived.append(session.info)

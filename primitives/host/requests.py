@@ -11,7 +11,7 @@ from typing import Any, Final
 from quorate.primitives.arguments import indefinite
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.levels import LEVEL_OF_TRANSACTIONS
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
 from quorate.primitives.limits import INT_MAX, PARTITIONS_MAX, REQUEST_BYTES_MAX
 from quorate.primitives.operations import (
     Body,
@@ -76,6 +76,7 @@ _SESSION: Final = Operations({
     SessionOp.NOOP: Operation("NOOP", space=Space.FREES),
     SessionOp.WITHDRAW: Operation("WITHDRAW", Number("sequence", 1), space=Space.FREES),
     SessionOp.CANCEL: Operation("CANCEL", space=Space.FREES),
+    SessionOp.JOIN: Operation("JOIN", Number("incarnation", 1), space=Space.FREES, level=LEVEL_OF_HOLDS),
 }, {})  # fmt: skip
 _CATALOG: Final = Operations({
     CatalogOp.CREATE: _Create(

@@ -3,8 +3,8 @@
 All sessions are objects in memory, and a flush writes their rows. So an answer that is acknowledged before
 the next flush is never written.
 
-A session's number is the revision of its registration. In a slot that came from another group, rows and
-clients keep the numbers that they had, see :class:`SlotSessions`.
+A session's number is the revision of its registration. In a slot that came from another group, rows keep the
+numbers that they had (:class:`SlotSessions`), and clients name theirs by its incarnation (``joining.py``).
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from quorate.primitives.errors import Code
 from quorate.primitives.host.deduplication import DeduplicationTable, decode_dedup
 from quorate.primitives.host.layout import HostTable, after, host_prefix
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.ids import GROUP_SLOT
 from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
@@ -67,10 +68,11 @@ class Session:
         self.dedups: dict[int, DeduplicationTable] = {}
         """Its deduplication tables by slot, in the order of first use."""
         self.is_inherited = False
-        """Whether it came with slots from another group. Its client did not register it here."""
+        """Whether it is not the client's present registration here: it came with slots from another group,
+        or a later one has replaced it while it was closing."""
         self.numbers: dict[int, int] = {}
-        """By slot that came from another group: the number that the client uses there, or 0 if it cannot
-        follow moves."""
+        """By slot that came from another group or was joined: the incarnation of its row, by which the client
+        names it, or 0 if the client cannot."""
         self.barred: Sequence[int] = ()
         """Slots that it cannot use: an inherited session of the same client has the same number there."""
         self.left_at = 0
@@ -109,7 +111,7 @@ class SlotSessions:
         self.alive: dict[int, Session] = {}
         """The live sessions by number in the slot."""
         self.clients: dict[tuple[int, bytes], Session] = {}
-        """The same by the number that the client uses there, and its session id."""
+        """The same by the incarnation of their row, and their id."""
 
     def add(self, slot: int, number: int, session: Session) -> None:
         """Adds a live session."""
@@ -117,6 +119,13 @@ class SlotSessions:
         used = session.numbers[slot]
         if used:
             self.clients[used, session.id] = session
+
+    def remove(self, slot: int, session: Session) -> None:
+        """Undoes :meth:`add`."""
+        del self.alive[session.dedups[slot].session]
+        used = session.numbers[slot]
+        if used:
+            del self.clients[used, session.id]
 
 
 class Registration(NamedTuple):
@@ -196,17 +205,28 @@ class SessionTable:
         return dedup
 
     def attach(self, session: Session, dedup: DeduplicationTable, used: int) -> None:
-        """Gives a session its deduplication table in a slot, where the client uses the number ``used``."""
+        """Gives a session its deduplication table in a slot, with the incarnation ``used``."""
         slot = dedup.slot
         session.dedups[slot] = dedup
         moved = self.moved.get(slot)
-        if moved is not None:
+        if moved is not None or used != dedup.session:
             session.numbers[slot] = used
-            if session.alive:
-                moved.add(slot, dedup.session, session)
+        else:
+            session.numbers.pop(slot, None)
+        if moved is not None and session.alive:
+            moved.add(slot, dedup.session, session)
+
+    def pass_row(self, slot: int, former: Session, session: Session, used: int) -> None:
+        """Passes the row of a live session in a slot that moved to another session, with all that it holds
+        and awaits there."""
+        self.moved[slot].remove(slot, former)
+        del former.numbers[slot]
+        self.attach(session, former.dedups.pop(slot), used)
+        self.touch_session(former)
+        self.touch_session(session)
 
     def inherit(self, session: Session) -> None:
-        """Adds a session that came with slots from another group."""
+        """Adds a session that is not the present registration of its client."""
         session.is_inherited = True
         (self.alive if session.alive else self.ending)[session.number] = session
         self._dirty[session.number] = session
@@ -228,21 +248,25 @@ class SessionTable:
 
     def of_client(self, slot: int, session_id: bytes, number: int) -> Session | None:
         """Returns the live session for which a client uses ``number`` in a slot, or None."""
+        own = self.alive.get(number)
+        if own is not None and (own.id != session_id or own.is_inherited):
+            own = None
+        if own is not None and slot in own.dedups:
+            return _with_dedup(own, slot)
         moved = self.moved.get(slot)
-        if moved is not None:
-            session = moved.clients.get((number, session_id))
-            if session is not None:
-                return _with_dedup(session, slot)
-        session = self.alive.get(number)
-        if session is None or session.id != session_id or session.is_inherited or slot in session.barred:
-            return None
-        return _with_dedup(session, slot)
+        session = None if moved is None else moved.clients.get((number, session_id))
+        if session is not None:
+            return _with_dedup(session, slot)
+        return None if own is None or slot in own.barred else own
 
-    def register(self, record: Register, revision: int) -> Registration:
+    def register(self, record: Register, revision: int, level: int) -> Registration:
         """Finds or creates the session of a registration. A new session has the number ``revision``.
 
         A higher count than that of the current session creates a new one, an equal count finds the current
         one, and a lower count is refused. The count of a session that ended recently is refused, too.
+
+        The new session ends the current one, unless that is closing: its client has not given it up, and may
+        have been promised the rest of its lease.
         """
         if not SESSION_TIMEOUT_MS_MIN <= record.timeout_ms <= SESSION_TIMEOUT_MS_MAX:
             return Registration(Code.BAD_REQUEST, 0, None)
@@ -265,6 +289,9 @@ class SessionTable:
         session = Session(revision, record.session_id, record.count, record.timeout_ms)
         self.alive[revision] = self._by_id[record.session_id] = session
         self._dirty[revision] = session
+        if present is not None and present.closing and level >= LEVEL_OF_HOLDS:
+            self.inherit(present)
+            present = None
         return Registration(Code.OK, revision, present)
 
     def of(self, session_id: bytes) -> list[Session]:
@@ -297,12 +324,10 @@ class SessionTable:
         del self.alive[number]
         self.ending[number] = session
         self._dirty[number] = session
-        for slot, used in session.numbers.items():
+        for slot in session.numbers:
             moved = self.moved.get(slot)
             if moved is not None:
-                del moved.alive[session.dedups[slot].session]
-                if used:
-                    del moved.clients[used, session.id]
+                moved.remove(slot, session)
         if self._by_id.get(session.id) is not session:
             return False
         del self._by_id[session.id]
@@ -318,12 +343,15 @@ class SessionTable:
     def begin_slot(self, session: Session, slot: int, revision: int) -> DeduplicationTable:
         """Creates the session's deduplication table for ``slot`` with its first command there, which has that
         ``revision``."""
-        number = session.number
         moved = self.moved.get(slot)
-        if moved is not None and number <= moved.since:
-            number = revision
+        number = revision if moved is not None and session.number <= moved.since else session.number
+        return self.begin_row(session, slot, number, session.number)
+
+    def begin_row(self, session: Session, slot: int, number: int, used: int) -> DeduplicationTable:
+        """Gives the session an empty table in a slot, where it has that ``number`` and the incarnation
+        ``used``."""
         dedup = DeduplicationTable(self._rows, number, slot)
-        self.attach(session, dedup, session.number)
+        self.attach(session, dedup, used)
         self._dirty[session.number] = session
         return dedup
 

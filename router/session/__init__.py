@@ -3,7 +3,9 @@
 - ``core.py``: ``SessionCore``, which the driver calls. Start reading here.
 - ``calls.py``, ``dispatcher.py``: calls, and their way from start to outcome
 - ``names.py``, ``catalog.py``: resolving names; deleting and listing primitives
-- ``groups.py``, ``pipelines.py``: commands and queries for one group, sent exactly once in effect
+- ``groups.py``, ``registrations.py``, ``slot_commands.py``, ``pipelines.py``: commands and queries for one
+  group, sent exactly once in effect
+- ``joins.py``: slots that have moved to another group; ``former_moves.py``: the same below level 8
 - ``leases.py``, ``keepalives.py``: leases, and how they are renewed
 - ``reads.py``: queries that any replica may answer
 - ``watches.py``, ``streams.py``, ``held_answers.py``: watches, their event streams, and answers that wait for

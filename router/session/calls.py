@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Protocol
 
 from quorate.primitives.errors import (
     ERRORS,
@@ -35,8 +35,6 @@ RECORD_OVERHEAD_BYTES: Final = COMMAND_HEADER.size + 16
 """The size of a request without its arguments and body, approximately."""
 NO_ARGUMENTS: Final = b"\x80"
 """The encoded envelope of a call without arguments."""
-FORMER_NUMBERS_MAX: Final = 32
-"""The client remembers this many former session numbers for a slot. Groups have long forgotten older ones."""
 _DEAD_MIN: Final = 32
 """A queue keeps at least this many cancelled calls before it drops them."""
 
@@ -52,6 +50,7 @@ class CallKind:
     """Resolves a name only. The catalog's answer to another call settles it."""
     STATUS: Final = 6
     """A status or admin request, which any node answers."""
+    JOIN: Final = 7
 
 
 class Trace(Protocol):
@@ -82,6 +81,7 @@ class Call:
         "entry",
         "error",
         "group",
+        "incarnation",
         "is_alone",
         "is_cancelled",
         "is_kept",
@@ -90,7 +90,6 @@ class Call:
         "link",
         "min_revision",
         "name",
-        "number",
         "op",
         "order",
         "partition",
@@ -162,8 +161,8 @@ class Call:
         """When the query began to wait for a replica."""
 
         # For commands: the number, the record that carries it, and the withdrawal.
-        self.number = 0
-        """The session's number in the group, under which the command was sent."""
+        self.incarnation = 0
+        """That of the pipeline which has numbered the command."""
         self.sequence = 0
         self.answered = False
         """Whether the group has answered the sequence number."""
@@ -408,20 +407,12 @@ class QueryQueue(CallQueue):
         self._asked.clear()
 
 
-class LeftRow(NamedTuple):
-    """A session's row in a slot that moved, which the client left to expire with every command answered."""
-
-    epoch: int
-    """The slot's epoch then. No command had a later one."""
-    revision: int
-    """No answer had a higher one."""
-
-
 class SessionContext:
     """What all parts of a session share, and where they report results."""
 
     __slots__ = (
-        "finished", "former_numbers", "lost", "random", "session_id", "settings", "shard_map",
+        "_first_epochs", "_incarnation", "can_join", "finished", "former_numbers", "has_moved", "lost",
+        "random", "session_id", "settings", "shard_map",
     )  # fmt: skip
 
     def __init__(self, session_id: bytes, settings: SessionSettings, random: Random) -> None:
@@ -433,17 +424,35 @@ class SessionContext:
         """Calls that have an outcome."""
         self.lost: list[LeaseClock] = []
         """Leases lost since the last report."""
-        self.former_numbers: dict[int, dict[int, LeftRow | None]] = {}
-        """By slot: session numbers that the client has used there. A new numbering may begin under one of
-        them only if its row was left to expire, and a probe finds it gone."""
+        self.can_join = False
+        """Whether the cluster's level is known to have JOIN."""
+        self.has_moved = False
+        """Whether the client has seen any slot move."""
+        self._first_epochs: Final[dict[int, int]] = {}
+        """By slot: its epoch when the client first numbered commands there."""
+        self._incarnation = 0
+        """The highest one so far, in any slot."""
+        self.former_numbers: Final[dict[int, dict[int, tuple[int, int] | None]]] = {}
+        """Below level 8, by slot: session numbers that the client has used there. If it left the row to
+        expire with every command answered, each has the slot's epoch then, and the highest revision of an
+        answer."""
 
-    def number_used(self, slot: int, number: int, left: LeftRow | None) -> None:
-        """Notes that a numbering of the slot's commands has ended."""
-        used = self.former_numbers.setdefault(slot, {})
-        used.pop(number, None)
-        used[number] = left
-        if len(used) > FORMER_NUMBERS_MAX:
-            del used[next(iter(used))]
+    def must_join(self, slot: int) -> bool:
+        """Whether the slot has moved since the client first used it. It may then have brought a row of the
+        client, for which an ordinary first command could be mistaken."""
+        return self.can_join and self._first_epochs.get(slot, self.epoch(slot)) != self.epoch(slot)
+
+    def begin_plainly(self, slot: int, number: int) -> int:
+        """Returns the incarnation of a row that begins with an ordinary command of that registration."""
+        if slot not in self._first_epochs:
+            self._first_epochs[slot] = self.epoch(slot)
+        self._incarnation = max(self._incarnation, number)
+        return number
+
+    def next_incarnation(self) -> int:
+        """Returns the incarnation of a row that begins with a JOIN."""
+        self._incarnation += 1
+        return self._incarnation
 
     def epoch(self, slot: int) -> int:
         """The slot's epoch in the shard map; 0 for the slot that stands for a whole group."""
@@ -454,7 +463,6 @@ class SessionContext:
         if not call.done:
             call.done, call.answer, call.error = True, answer, error
             self.finished.append(call)
-
 
     def conclude(self, call: Call, answer: Answer) -> None:
         """Sets a call's outcome by its answer."""

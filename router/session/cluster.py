@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, PermissionDenied, ProtocolError
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.primitives.succession import is_successor
 from quorate.router.connection import accept_welcome, decode_refused, decode_welcome
@@ -59,6 +60,7 @@ class ClusterUpdates:
         """The cluster was restored from a backup, or made of one survivor. Sessions have ended there, and it
         may lack what the former cluster has acknowledged. Revisions go on above the former ones."""
         self._cluster_id = cluster_id
+        self._context.can_join = False  # The backup may be of a lower level.
         self._connections.routes.forget_cluster()
         for group in self._dispatcher.groups.values():
             group.forget_sessions(now_ms)
@@ -75,10 +77,12 @@ class ClusterUpdates:
             raise ProtocolError(f"it refused the connection: {text}")
         return text
 
-    def on_map(self, now_ms: int, blob: bytes) -> None:
+    def on_map(self, now_ms: int, items: list[Any], blob: bytes) -> None:
         """Handles a shard map: routes calls and watches to the groups that own their slots now. Nothing in
-        place of a map says that the node has no newer one."""
+        place of a map says that the node has no newer one. ``items`` may have the cluster's level."""
         self._connections.map_came(now_ms)
+        if items and type(items[0]) is int and items[0] >= LEVEL_OF_HOLDS:
+            self._context.can_join = True
         if not blob:
             self._up_to_date()
             return

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.primitives.limits import SHARED_FRAME_BYTES_MAX
-from quorate.router.connection import TRACES, encode_hello
+from quorate.router.connection import JOINS, TRACES, encode_hello
 from quorate.router.frames import (
     REQUEST_OVERHEAD_BYTES,
     FrameKind,
@@ -187,8 +187,11 @@ class Connections:
         shard_map = self.routes.shard_map
         self.expect(now_ms, link)
         link.maps_due += 1
-        version = [shard_map.version] if known and shard_map is not None else []
-        self.send(link, encode_control(FrameKind.MAP_REQUEST, version))
+        version = shard_map.version if known and shard_map is not None else 0
+        items: list[Any] = [version] if version else []
+        if JOINS in link.protocol.negotiated.features:
+            items = [version, True]
+        self.send(link, encode_control(FrameKind.MAP_REQUEST, items))
 
     def map_came(self, now_ms: int) -> None:
         """A node has answered with its shard map, or that it has no newer one."""

@@ -218,20 +218,14 @@ class SessionCore:
         """Begins to end all registrations once the shard map is known. Returns whether all have ended."""
         if self._last_map is not None and not self._last_map.done:
             return False
-        is_leaving = False
-        for group in self.groups.values():
-            for registration in group.registrations():
-                if registration.state in (RegistrationState.READY, RegistrationState.LAPSED):
-                    registration.leave()
-                    self._dirty[group.group] = group
-                is_leaving = is_leaving or registration.state is RegistrationState.LEAVING
-        return not is_leaving
+        leaving = {group.group: group for group in self.groups.values() if not group.close()}
+        self._dirty.update(leaving)
+        return not leaving
 
     def lose_leases(self, now_ms: int) -> None:
         """Loses all leases, as if they had run out. Calls continue under new registrations."""
         for group in self.groups.values():
-            for registration in group.registrations():
-                registration.lose_lease(now_ms)
+            group.lose_leases(now_ms)
             self._dirty[group.group] = group
 
     # --- State --------------------------------------------------------------------------------------
@@ -261,7 +255,9 @@ class SessionCore:
     def is_granted(self, now_ms: int, call: Call) -> bool:
         """Whether the lease still holds under which a deferred call was granted something."""
         lease = self.slot_lease(call.slot)
-        return lease is not None and lease.clock.number == call.number and lease.clock.is_alive(now_ms)
+        if lease is None or not lease.clock.is_alive(now_ms):
+            return False
+        return self.groups[GroupId(lease.clock.group)].pipeline(call.slot).incarnation == call.incarnation
 
     def position(self, ref: Reference) -> Position | None:
         """The position that this client has seen of a primitive; None if ``ref`` is not resolved."""
@@ -272,6 +268,7 @@ class SessionCore:
         no node is connected that answers, or a lease is not being confirmed. Otherwise ``connected``."""
         suspended = all(link.is_silent for link in self._routes.nodes.values())
         for group in self.groups.values():
+            suspended = suspended or group.joins.lease_state(now_ms) == LeaseState.SUSPENDED
             for registration in group.registrations():
                 state = registration.lease_state(now_ms)
                 if state == LeaseState.LOST:
@@ -372,7 +369,7 @@ class SessionCore:
         else:
             items, blob = decode_control(payload)
             if kind == FrameKind.MAP:
-                self._cluster.on_map(now_ms, blob)
+                self._cluster.on_map(now_ms, items, blob)
                 self.node_requests.map_came(link)
             elif kind == FrameKind.KEEPALIVE_REPLY:
                 follows = MOVES in link.protocol.negotiated.features
@@ -467,7 +464,8 @@ class SessionCore:
         """Sends all unanswered calls of a group by a better route, because the node could not serve the
         group, or does not know the outcome."""
         routes, code = self._routes, answer.code
-        if code == Code.WRONG_SLOT and call.kind <= CallKind.QUERY and call.slot != GROUP_SLOT:
+        is_of_slot = call.kind <= CallKind.QUERY or call.kind == CallKind.JOIN
+        if code == Code.WRONG_SLOT and is_of_slot and call.slot != GROUP_SLOT:
             if link.node_id != routes.leaders.get(group.group):
                 routes.avoid(now_ms, group.group, link)  # Its map may be older than the group.
             group.slot_refused(now_ms, call)
@@ -606,8 +604,6 @@ class SessionCore:
             group.stall_ms = self.settings.stall_ms
         if group.is_stalled(now_ms):
             self._stalled(now_ms, group)
-        if group.moved_in:
-            group.join_moved(now_ms)
         if group.own.state is RegistrationState.READY and not group.is_in_use:
             idle_from_ms = group.used_ms + self.settings.idle_ms
             if now_ms >= idle_from_ms:

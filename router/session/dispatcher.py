@@ -119,6 +119,7 @@ class Dispatcher:
         """Moves calls after slots went to other groups. Whichever replica serves a moved slot has all that
         the client saw there, so reads go on with what the client has seen of the new owner. The former
         owner's revisions count only for positions, until the new owner has answered."""
+        self.context.has_moved = self.context.has_moved or bool(moved)
         for slot in moved:
             before = self.groups.get(former.group(slot))
             if before is not None:

@@ -1,40 +1,31 @@
-"""A session's part for one group: its queries, its registration there, and the slots that came to the group.
-
-The client makes one registration in each group that it uses. If a slot moves here from another group, its
-commands go on under the registration that they had there, for as long as any is under way or something is
-held in the slot, and for a while longer in case the slot returns. After that it joins the client's own
-registration.
-"""
+"""A session's part for one group: its queries, its registration, and the slots that have moved there."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
+from quorate.primitives.errors import Code
 from quorate.primitives.ids import GROUP_SLOT, GroupId
 from quorate.primitives.position import REVISION_GAP
 from quorate.primitives.records import Answer
 from quorate.router.session.calls import Call, CallKind, CallQueue, QueryEncoder, QueryQueue, SessionContext
 from quorate.router.session.connections import Outgoing
+from quorate.router.session.former_moves import FormerMoves
+from quorate.router.session.joins import Joins
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.pipelines import Pipeline
-from quorate.router.session.registrations import Pace, Registration, RegistrationState
+from quorate.router.session.registrations import Registration, RegistrationState
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.settings import Backoff
+from quorate.router.session.slot_commands import Pace, SlotCommands
 from quorate.router.shardmap import ShardMap
 
 _READY: Final = RegistrationState.READY
-_LAPSED: Final = RegistrationState.LAPSED
 _NONE: Final = RegistrationState.NONE
-_REGISTERING: Final = RegistrationState.REGISTERING
-_LEAVING: Final = RegistrationState.LEAVING
+_OF_REGISTER: Final = (Code.OK, Code.REGISTRATION_OLD, Code.SESSION_LOST)
+"""Any other answer to REGISTER fails the calls that wait for it."""
 _OF_GROUP: Final = frozenset((int(GROUP_SLOT),))
-
-
-MOVED_KEPT_MAX: Final = 256
-"""If more slots have moved to the group, all join the client's own registration as soon as they are idle,
-because each costs time whenever the client sends something to the group. Keeping some would keep the rows of
-the others from expiring: slots of one move share a lease."""
 
 
 class GroupSession(Pace):
@@ -42,11 +33,13 @@ class GroupSession(Pace):
         "_beyond",
         "_context",
         "_encoder",
+        "_former",
         "_refusals",
         "_refused",
         "_refused_queries",
         "_refused_until_ms",
         "group",
+        "joins",
         "link",
         "moved_in",
         "own",
@@ -63,10 +56,12 @@ class GroupSession(Pace):
         self._context: Final = context
         self.link: NodeLink | None = None
         """The connection that the group was last reached by."""
-        self.own: Final = Registration(group, GROUP_SLOT, context, self)
+        self._former: Final = FormerMoves(group, context, self)
+        self.own: Final[Registration] = self._former.own
         """The registration that the client made itself."""
-        self.moved_in: Final[dict[int, Registration]] = {}
-        """The registrations that came with slots, by slot."""
+        self.joins: Final = Joins(group, context, self, self.own)
+        self.moved_in: Final = self._former.moved_in
+        """Below level 8: the registrations that came with slots, by slot."""
         self.queries: Final = QueryQueue()
         self._encoder: Final = QueryEncoder()
         self.seen = 0
@@ -110,9 +105,11 @@ class GroupSession(Pace):
 
     # --- Calls --------------------------------------------------------------------------------------
 
-    def registration(self, slot: int) -> Registration:
-        """The registration that a slot's commands belong to."""
-        return self.moved_in.get(slot, self.own)
+    def keeper(self, slot: int) -> SlotCommands:
+        """What has a slot's commands."""
+        if self.joins.pipelines and slot in self.joins.pipelines:
+            return self.joins
+        return self.moved_in[slot] if self.moved_in and slot in self.moved_in else self.own
 
     def registrations(self) -> list[Registration]:
         """All registrations in the group."""
@@ -125,14 +122,14 @@ class GroupSession(Pace):
         if call.kind == CallKind.QUERY:
             self.queries.push(call)
             return
-        registration = self.registration(call.slot) if self.moved_in else self.own
-        registration.add(call)
+        keeper = self.keeper(call.slot)
+        keeper.add(call)
         if self._refused and call.slot in self._refused:
-            registration.hold_back(call.slot)
+            keeper.hold_back(call.slot)
 
     def pipeline(self, slot: int) -> Pipeline:
         """The commands of a slot."""
-        return self.registration(slot).pipeline(slot)
+        return self.keeper(slot).pipeline(slot)
 
     def cancel(self, call: Call) -> Call | None:
         """Cancels a call. A no-op takes the number of a command that was sent. For a deferred command,
@@ -142,7 +139,7 @@ class GroupSession(Pace):
             call.forget_request()
             self.queries.settle(call)
             return None
-        return self.registration(call.slot).withdraw(call)
+        return self.keeper(call.slot).withdraw(call)
 
     def collect(self, call: Call) -> None:
         """The caller has the answer to a call whose answer was kept, so its number may be acknowledged."""
@@ -154,23 +151,22 @@ class GroupSession(Pace):
         """Whether an answer to the call still matters."""
         if call.kind != CallKind.COMMAND:
             return self.queries.expects(call)
-        return self.registration(call.slot).expects(call)
+        return self.keeper(call.slot).expects(call)
 
     def slot_lease(self, slot: int) -> SlotLease | None:
         """The lease that covers a slot; None before the first registration."""
-        return self.registration(slot).slot_lease(slot)
+        return self.keeper(slot).slot_lease(slot)
 
     @property
     def has_work(self) -> bool:
         """Whether there may be something to send. A registration without a connection needs one for
         keepalives."""
         state = self.own.state
-        if self.own.active or len(self.queries) or (self.moved_in and self._has_moved_work()):
+        if self.own.active or len(self.queries) or self.joins.active:
+            return True
+        if self.moved_in and (self.link is None or any(moved.has_work for moved in self.moved_in.values())):
             return True
         return state is not _NONE and (state is not _READY or self.link is None)
-
-    def _has_moved_work(self) -> bool:
-        return self.link is None or any(moved.has_work for moved in self.moved_in.values())
 
     @property
     def is_in_use(self) -> bool:
@@ -178,43 +174,46 @@ class GroupSession(Pace):
         """
         if len(self.queries) or self.queries.is_waiting or self.own.is_in_use:
             return True
-        return any(moved.is_shared and moved.is_in_use for moved in self.moved_in.values())
+        return self.joins.is_in_use or self._former.needs_own
 
     @property
     def holds_anything(self) -> bool:
         """Whether commands are under way or something is held, under any registration."""
-        return any(registration.is_busy for registration in self.registrations())
+        return self.joins.is_in_use or any(registration.is_busy for registration in self.registrations())
 
     @property
     def is_withdrawing(self) -> bool:
         """Whether commands are under way that withdraw a call or release a grant."""
+        keepers: list[SlotCommands] = [self.joins, *self.registrations()]
         return any(
             call.carry_on and not call.deferred
-            for registration in self.registrations()
-            for pipeline in registration.pipelines.values()
+            for keeper in keepers
+            for pipeline in keeper.pipelines.values()
             for call in pipeline.calls()
         )
 
     # --- Sending ------------------------------------------------------------------------------------
 
     def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
+        """Adds the requests that may be sent now. Returns whether there was room for all."""
+        joins = self.joins
         if self.moved_in:
-            self.join_moved(now_ms)
-        if self.own.renew(now_ms):
-            self._end_shared()
+            self._former.join_moved(now_ms)
+        if self.own.renew(now_ms, joins.needs_registration):
+            self._former.end_shared()
         if not self.own.add_control_requests(now_ms, outgoing):
+            return False
+        if self._context.has_moved:
+            joins.take_unjoined()
+        if joins.active and not joins.add_requests(now_ms, outgoing):
             return False
         while (query := self.queries.take()) is not None:
             self.sent(now_ms, query)
             record = self._encoder.encode(query, self._context.epoch(query.slot))
             if not outgoing.add(self.group, query, record):
                 return False
-        for moved in self.moved_in.values() if self.moved_in else ():
-            if not moved.has_work:
-                continue
-            moved.renew(now_ms)
-            if not (moved.add_control_requests(now_ms, outgoing) and moved.add_commands(now_ms, outgoing)):
-                return False
+        if self.moved_in and not self._former.add_requests(now_ms, outgoing):
+            return False
         return self.own.add_commands(now_ms, outgoing)
 
     def drop_query(self, call: Call, answer: Answer, error: Exception) -> None:
@@ -225,9 +224,9 @@ class GroupSession(Pace):
     def rewind(self) -> None:
         """Sends all unanswered requests again, because their connection is of no use any more."""
         self.queries.ask_again()
-        self.own.rewind()
-        for moved in self.moved_in.values():
-            moved.rewind()
+        self.joins.rewind()
+        for registration in self.registrations():
+            registration.rewind()
         self.waiting_since_ms = None
 
     # --- Answers ------------------------------------------------------------------------------------
@@ -242,9 +241,9 @@ class GroupSession(Pace):
             self.queries.settle(call)
             self._context.conclude(call, answer)
             return
-        registration = self.registration(call.slot) if self.moved_in else self.own
-        registration.check_lease(now_ms)
-        registration.answered(now_ms, call, answer)
+        if call.kind == CallKind.REGISTER and answer.code not in _OF_REGISTER:
+            self.joins.refuse_waiting(answer)
+        self.keeper(call.slot).answered(now_ms, call, answer)
 
     # --- Time ---------------------------------------------------------------------------------------
 
@@ -262,7 +261,9 @@ class GroupSession(Pace):
         if suspects:
             return True
         if self.waiting_since_ms is not None and now_ms >= self.waiting_since_ms + self.stall_ms:
-            if self.queries.is_waiting or any(one.is_owed_answer for one in self.registrations()):
+            if self.queries.is_waiting or self.joins.is_owed_answer:
+                return True
+            if any(registration.is_owed_answer for registration in self.registrations()):
                 return True
             self.waiting_since_ms = None
         return False
@@ -276,14 +277,19 @@ class GroupSession(Pace):
         deadline_ms = self.own.deadline_ms(now_ms, deadline_ms)
         for moved in self.moved_in.values() if self.moved_in else ():
             deadline_ms = moved.deadline_ms(now_ms, deadline_ms)
+        if self.joins.pipelines and self.joins.check_ms < deadline_ms:
+            deadline_ms = self.joins.check_ms
         if self._refused_until_ms and self._refused_until_ms < deadline_ms:
             deadline_ms = self._refused_until_ms
         return deadline_ms if deadline_ms > now_ms else now_ms + 1
 
     def check_leases(self, now_ms: int) -> None:
-        """Ends the registrations whose leases have run out."""
+        """Ends what depends on leases that have run out, or that nothing needs any more."""
         for registration in self.registrations():
             registration.check_lease(now_ms)
+        self.joins.check(now_ms)
+        if self.moved_in:
+            self._former.join_moved(now_ms)
 
     def hasten_keepalives(self, now_ms: int) -> None:
         """Renews the leases at once, because another node serves the group."""
@@ -308,7 +314,7 @@ class GroupSession(Pace):
             self._refused_queries.push(call)
         else:
             self._refused[call.slot] = None
-            self.registration(call.slot).hold_back(call.slot)
+            self.keeper(call.slot).hold_back(call.slot)
 
     def retry_refused(self, now_ms: int) -> None:
         """Sends refused calls again when it is time."""
@@ -318,10 +324,10 @@ class GroupSession(Pace):
     def _release_refused(self) -> None:
         refused, self._refused, self._refused_until_ms = self._refused, {}, 0
         for slot in refused:
-            registration = self.registration(slot)
-            pipeline = registration.pipelines.get(slot)
+            keeper = self.keeper(slot)
+            pipeline = keeper.pipelines.get(slot)
             if pipeline is not None:
-                registration.rewind_pipeline(pipeline)
+                keeper.rewind_pipeline(pipeline)
         for query in reversed(self._refused_queries.drain()):
             self.queries.push_front(query)
 
@@ -344,25 +350,19 @@ class GroupSession(Pace):
     def slots(self) -> Iterator[int]:
         """The slots that have commands or leases here."""
         yield from self.own.pipelines
+        yield from self.joins.pipelines
         yield from self.moved_in
 
     def take_over(self, now_ms: int, slot: int, former: GroupSession) -> list[Call]:
         """Takes over a slot that moved here from ``former``, which may be this group. Returns the calls that
         have no number yet, if the slot's numbering ends."""
-        source = former.registration(slot)
+        if not self._context.can_join:
+            return self._former.take_over(now_ms, slot, former._former)
+        pipeline, lease = former.keeper(slot).hand_over(slot)
         former.moved_in.pop(slot, None)
-        if source.slot == GROUP_SLOT and source.state is not _READY and source.state is not _LAPSED:
-            return source.remove(slot)
-        moved = Registration(self.group, slot, self._context, self)
-        moved.inherit(now_ms, source)
-        self.moved_in[slot] = moved
-        own, pipeline = self.own, moved.pipelines.get(slot)
-        moved.barred_in = [one for one in source.barred_in if one is not own]
-        if own.number == moved.number:
-            moved.barred_in.append(own)
-        moved.is_shared = own.number == moved.number and pipeline is not None and not pipeline.has_row
-        if moved.is_shared and (own.state is _REGISTERING or own.state is _LEAVING):
-            self._end_shared()  # The request that ends the number is under way.
+        if lease is None:
+            return pipeline.waiting.drain()
+        self.joins.arrived(now_ms, pipeline, lease)
         return []
 
     def forget_sessions(self, now_ms: int) -> None:
@@ -370,37 +370,30 @@ class GroupSession(Pace):
         under a new registration."""
         for registration in self.registrations():
             registration.forget()
-        self.join_moved(now_ms)
+        self._lose_joins()
+        self._former.join_moved(now_ms)
         self.queries.ask_again()
         self.link = self.waiting_since_ms = None
 
+    def lose_leases(self, now_ms: int) -> None:
+        """Gives up all leases early."""
+        for registration in self.registrations():
+            registration.lose_lease(now_ms)
+        self._lose_joins()
+
+    def _lose_joins(self) -> None:
+        for call in self.joins.lose_all():
+            self.own.add(call)
+
     def leave(self) -> None:
         """Ends the client's own registration."""
-        self._end_shared()
+        self._former.end_shared()
         self.own.leave()
 
-    def _end_shared(self) -> None:
-        """Gives up what may depend on the client's own registration, since that ends."""
-        for moved in self.moved_in.values():
-            if moved.is_shared and moved.state is _READY:
-                moved.give_up_number()
-
-    def join_moved(self, now_ms: int) -> None:
-        """Moves slots that came from other groups to the client's own registration, if nothing depends on the
-        former one any more."""
-        own, former = self.own, self._context.former_numbers
-        are_too_many = len(self.moved_in) > MOVED_KEPT_MAX
-        for slot, moved in list(self.moved_in.items()):
-            if moved.state is _READY:
-                moved.is_surplus = moved.is_surplus or are_too_many
-                if (not moved.is_surplus and moved.is_wanted(now_ms)) or moved.is_in_use:
-                    continue
-                # Under a number that the slot knows already, new commands would count as former ones.
-                is_used = own.number == moved.number or (slot in former and own.number in former[slot])
-                if is_used and own.state is _READY:
-                    continue
-            elif not moved.is_over:
-                continue
-            del self.moved_in[slot]
-            for call in moved.remove(slot):
-                own.add(call)
+    def close(self) -> bool:
+        """Ends the session here, because the client closes. Returns whether that is done."""
+        is_done = self.joins.leave()
+        for registration in self.registrations():
+            registration.leave()
+            is_done = is_done and registration.state is not RegistrationState.LEAVING
+        return is_done

@@ -27,7 +27,7 @@ BATCH_BYTES_MAX: Final = 64 * 1024
 
 
 class Pipeline:
-    """Commands of one session number in one slot."""
+    """The commands of one incarnation of the client's row in a slot."""
 
     __slots__ = (
         "_acknowledged",
@@ -39,6 +39,7 @@ class Pipeline:
         "_number",
         "_resend",
         "deferred",
+        "incarnation",
         "lease",
         "out_of_order",
         "plain",
@@ -51,6 +52,8 @@ class Pipeline:
 
     def __init__(self, slot: int) -> None:
         self.slot: Final = slot
+        self.incarnation = 0
+        """What tells the row from the client's other rows in the slot; 0 until it begins."""
         self.waiting = CallQueue()
         """Calls without a number, in the order they were made."""
         self.plain: dict[int, Call] = {}
@@ -131,9 +134,9 @@ class Pipeline:
         """Whether a command can be sent now."""
         return bool(self._resend) or (len(self.waiting) > 0 and len(self.plain) < window)
 
-    def next(self, number: int, window: int) -> Call | None:
-        """Returns the next command to send, and numbers it if it is new; ``number`` is the session's in the
-        group. None if nothing waits or the window is full."""
+    def next(self, window: int) -> Call | None:
+        """Returns the next command to send, and numbers it if it is new. None if nothing waits or the window
+        is full."""
         while self._resend:
             sent = self._resend.popleft()
             if not sent.answered:
@@ -145,16 +148,16 @@ class Pipeline:
             sequence = self._next
             self._next = sequence + 1
             call.sequence = sequence
-            call.number = number
+            call.incarnation = self.incarnation
             if call.deferred:
                 self.deferred[sequence] = call
             else:
                 self.plain[sequence] = call
         return call
 
-    def take(self, number: int, window: int) -> list[Call]:
+    def take(self, window: int) -> list[Call]:
         """Returns the next command with those that can share its record; an empty list if there is none."""
-        call = self.next(number, window)
+        call = self.next(window)
         if call is None:
             return []
         calls = [call]
@@ -169,7 +172,7 @@ class Pipeline:
             if last != (other.sequence if self._resend else self._next) or other.answered:
                 break
             size += other.size
-            if self.next(number, window) is None:
+            if self.next(window) is None:
                 break
             calls.append(other)
         return calls
@@ -235,19 +238,19 @@ class Pipeline:
 
     def fill_gap(self, call: Call) -> Call:
         """Uses up the number of a refused command with a no-op, and returns that."""
-        filler = _no_op(call, call.number, call.sequence)
+        filler = _no_op(call, call.sequence)
         filler.deferred = call.deferred
         (self.deferred if call.deferred else self.plain)[call.sequence] = filler
         call.answered = True
         return filler
 
-    def probe(self, number: int, revision: int) -> None:
-        """Begins the numbering with a no-op, and numbers nothing else until that is answered. If the slot
-        still has the row of a former numbering under ``number``, which ended at ``revision``, the group takes
-        the no-op for a repeated command, and answers accordingly."""
+    def probe(self, revision: int) -> None:
+        """Below level 8: begins the numbering with a no-op, and numbers nothing else until that is answered.
+        If the slot still has the row of a former numbering under the same number, which ended at
+        ``revision``, the group takes the no-op for a repeated command, and answers accordingly."""
         first = self.waiting.first()
         if first is not None:
-            self.plain[1] = _no_op(first, number, 1)
+            self.plain[1] = _no_op(first, 1)
             self._resend.append(self.plain[1])
             self._next, self.probed_revision = 2, revision
 
@@ -269,12 +272,12 @@ class Pipeline:
         return pipeline
 
 
-def _no_op(beside: Call, number: int, sequence: int) -> Call:
+def _no_op(beside: Call, sequence: int) -> Call:
     """A command without an effect or a caller, in the slot of another one."""
     call = Call(CallKind.COMMAND, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b"")
     call.slot, call.group = beside.slot, beside.group
     call.primitive, call.partition = beside.primitive, beside.partition
-    call.number, call.sequence = number, sequence
+    call.sequence = sequence
     call.is_cancelled = call.done = True
     return call
 

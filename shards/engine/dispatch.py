@@ -203,12 +203,14 @@ class Dispatch:
             self._out.peer(node, Priority.CONTROL, section(SectionKind.KEEPALIVE, payload))
 
     def _send_map(self, connection: int, envelope: list[Any]) -> None:
-        """Sends the shard map, or nothing in its place if the client named a version that is as new."""
-        shard_map = self._cluster.shard_map
+        """Sends the shard map, or nothing in its place if the client named a version that is as new. A
+        client may ask for the cluster's level with it."""
+        shard_map, state = self._cluster.shard_map, self._cluster.state
         if shard_map is None:
             raise ProtocolError("the cluster has not formed yet")
+        items = [state.level] if state is not None and len(envelope) > 1 and envelope[1] is True else []
         if envelope and _is_number(envelope[0]) and envelope[0] >= shard_map.version:
-            self._out.client(connection, encode_control(FrameKind.MAP, []))
+            self._out.client(connection, encode_control(FrameKind.MAP, items))
             return
         # A node that has left may still be known as the leader of a group that rests.
         leaders = {
@@ -221,7 +223,7 @@ class Dispatch:
         if sent != self._sent_map:
             self._sent_map = sent
             self._encoded_map = shard_map.with_leaders(leaders).encode()
-        self._out.client(connection, encode_control(FrameKind.MAP, [], self._encoded_map))
+        self._out.client(connection, encode_control(FrameKind.MAP, items, self._encoded_map))
 
     def _ask_status(self, now_ms: int, guard: Guard, envelope: list[Any]) -> None:
         if [type(item) for item in envelope] != [int, bool] or not _is_number(envelope[0]):

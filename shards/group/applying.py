@@ -243,6 +243,10 @@ class Applying:
         if led_term:
             for number, _, timeout_ms in self.applier.arrived:
                 self._leases.registered(now_ms, number, timeout_ms)
+            arrived = {session.number for session in self.applier.arrived}
+            for number in self.applier.closing:
+                if number in arrived:
+                    self._leases.closing(now_ms, number)
         self.applier.arrived.clear()
 
     def _membership(self, entry: Entry) -> Membership:

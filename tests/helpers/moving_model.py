@@ -11,6 +11,7 @@ from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.ids import GROUP_SLOT, GroupId, Revision
 from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX
 from quorate.primitives.position import REVISION_GAP
@@ -66,10 +67,10 @@ class Cell(ModelGroup):
         self.leases: dict[int, Lease] = {}
         """By the number of a session of the cell: the registration that it depends on."""
         self.used: dict[tuple[int, int, bytes], int] = {}
-        """The session of the cell that a client means by (slot, number, session id). An ended one is
-        kept until the cell moves."""
-        self.own: dict[Lease, int] = {}
-        """The sessions of registrations that clients made in the present group."""
+        """The session of the cell that a client means by (slot, incarnation, session id). An ended one
+        is kept until the cell moves."""
+        self.own: dict[tuple[Lease, int], int] = {}
+        """By slot: the sessions of registrations that clients made in the present group."""
         self.waiting: list[tuple[ModelConnection, int, bytes]] = []
         """Requests that came while the cell was frozen."""
 
@@ -133,12 +134,15 @@ class MovingCluster(ModelCluster):
         """
         target = self.moving[GroupId(target_id)]
         target.revision = max(target.revision, cell.owner.revision + REVISION_GAP)
+        inherited: dict[Lease, Lease] = {}
         for number, former in cell.leases.items():
             if former.is_alive:
                 former.left_at = self.map.version + 1
-                register = Register(former.session_id, 0, former.timeout_ms)
-                cell.leases[number] = Lease(0, register, self.now_ms)
-                target.leases.append(cell.leases[number])
+                if former not in inherited:
+                    register = Register(former.session_id, 0, former.timeout_ms)
+                    inherited[former] = Lease(0, register, self.now_ms)
+                cell.leases[number] = inherited[former]
+        target.leases += inherited.values()
         cell.used = {used: number for used, number in cell.used.items() if cell.leases[number].is_alive}
         for slot, used, session_id in cell.used:
             if session_id in target.own and target.own[session_id].number == used:
@@ -222,6 +226,11 @@ class MovingCluster(ModelCluster):
         if not self._is_served(group, origin, record):
             return None
         cell = self.cell_of[decoded.slot]
+        if not decoded.sequence:
+            assert isinstance(decoded, Command) and self.level >= LEVEL_OF_HOLDS
+            code = self._join(cell, decoded)
+            self._count(group)
+            return encode_answer(code, group.revision)
         number = self._session_in(cell, decoded.slot, decoded.number, decoded.session_id)
         if number is None:
             self._count(group)
@@ -252,20 +261,44 @@ class MovingCluster(ModelCluster):
 
     def _session_in(self, cell: Cell, slot: int, number: int, session_id: bytes) -> int | None:
         """The cell's own session for a client's number in a slot; None if that registration has ended."""
-        known = cell.used.get((slot, number, session_id))
+        own, known = cell.owner.own.get(session_id), cell.used.get((slot, number, session_id))
+        if own is not None and own.is_alive and own.number == number and (own, slot) in cell.own:
+            return cell.own[own, slot]
         if known is not None:
             return known if cell.leases[known].is_alive else None
-        own = cell.owner.own.get(session_id)
         if own is None or not own.is_alive or not own.serves(slot, number):
             return None
-        if own not in cell.own:
-            register = Register((len(cell.leases) + 1).to_bytes(16, "big"), 1, SESSION_TIMEOUT_MS_MAX)
-            answer = self._apply_in(cell, encode_register(register), None)
-            assert answer is not None
-            cell.own[own] = decode_answer(answer).revision
-            cell.leases[cell.own[own]] = own
-        cell.used[slot, number, session_id] = cell.own[own]
-        return cell.own[own]
+        return self._begin_row(cell, slot, own, number)
+
+    def _begin_row(self, cell: Cell, slot: int, own: Lease, incarnation: int) -> int:
+        register = Register((len(cell.leases) + 1).to_bytes(16, "big"), 1, SESSION_TIMEOUT_MS_MAX)
+        answer = self._apply_in(cell, encode_register(register), None)
+        assert answer is not None
+        row = decode_answer(answer).revision
+        cell.own[own, slot] = cell.used[slot, incarnation, own.session_id] = row
+        cell.leases[row] = own
+        return row
+
+    def _join(self, cell: Cell, join: Command) -> int:
+        slot, session_id, own = join.slot, join.session_id, cell.owner.own.get(join.session_id)
+        if own is None or not own.is_alive or own.number != join.number:
+            return Code.SESSION_LOST
+        wanted = slot, join.args[0], session_id
+        if (own, slot) in cell.own:
+            present = next(used for used, row in cell.used.items() if row == cell.own[own, slot])
+            if present >= wanted:
+                return Code.OK if present == wanted else Code.CONDITION
+            given_up = cell.leases[cell.used.pop(present)] = Lease(0, Register(session_id, 0, 0), 0)
+            given_up.is_alive = False
+            self._bury(cell)
+        row = cell.used.get(wanted)
+        cell.used.pop((slot, own.number, session_id), None)
+        if row is None or not cell.leases[row].is_alive:
+            self._begin_row(cell, slot, own, join.args[0])
+        else:
+            cell.own[own, slot] = cell.used[wanted] = row
+            cell.leases[row] = own
+        return Code.OK
 
     def _register(self, group: MovingGroup, register: Register) -> bytes:
         assert register.count & FOLLOWS_MOVES

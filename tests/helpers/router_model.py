@@ -12,6 +12,7 @@ from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import decode_found, lookup_id_query
+from quorate.primitives.host.levels import LEVEL
 from quorate.primitives.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision, SlotId
 from quorate.primitives.records import (
     U32,
@@ -118,11 +119,12 @@ class ModelConnection:
         elif kind == FrameKind.MAP_REQUEST:
             asked = decode_control(payload)[0]
             known = cluster.former_maps.get(self.node, cluster.map)
+            items = [cluster.level] if len(asked) > 1 else []
             if asked and asked[0] >= known.version:
-                self.send(encode_control(FrameKind.MAP, []))
+                self.send(encode_control(FrameKind.MAP, items))
                 return
             leaders = {group.id: NodeId(group.leader) for group in cluster.groups.values() if group.leader}
-            self.send(encode_control(FrameKind.MAP, [], known.with_leaders(leaders).encode()))
+            self.send(encode_control(FrameKind.MAP, items, known.with_leaders(leaders).encode()))
         elif kind == FrameKind.KEEPALIVE:
             number, session_id, asked = decode_control(payload)[0]
             lists = cluster.keepalive(self.node, session_id, asked)
@@ -189,6 +191,7 @@ class ModelCluster:
         """Queries that followers answered, by node."""
         self.fault: Callable[[], str | None] = lambda: None
         self.capabilities = CAPABILITIES
+        self.level = LEVEL
         """The protocol versions and features that nodes offer."""
         self.tokens: set[str] | None = None
         """The valid tokens; None: nodes serve everybody."""

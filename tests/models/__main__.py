@@ -6,7 +6,7 @@ from __future__ import annotations
 import sys
 import time
 
-from tests.models import membership, moved_lease, slot_move
+from tests.models import former_moved_lease, membership, moved_lease, slot_move
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -15,14 +15,16 @@ STATES_MAX = 3_000_000
 
 def main() -> int:
     """Returns 1 if a model has a fault, or is too large."""
-    moves, rules = slot_move.Rules(), membership.Rules()
+    moves, rules, former = slot_move.Rules(), membership.Rules(), former_moved_lease.Rules()
     models: dict[str, State] = {
         "one move, a cancellation, three leaders a group": slot_move.initial(moves, Bounds(1, 1, 3, 1, 1)),
         "one move, leaders with two attempts": slot_move.initial(moves, Bounds(1, 1, 2, 2, 1)),
         "two moves, two leaders a group": slot_move.initial(moves, Bounds(2, 0, 2, 1, 1)),
         "two moves, a cancellation, two leaders a group": slot_move.initial(moves, Bounds(2, 1, 2, 1, 1)),
         "three moves, a cancellation": slot_move.initial(moves, Bounds(3, 1, 1, 1, 1)),
-        "a lease during three moves": moved_lease.initial(moved_lease.Rules(), 3, 5),
+        "a lease during five moves": moved_lease.initial(moved_lease.Rules(), 5, 2),
+        "a lease during three moves, for longer": moved_lease.initial(moved_lease.Rules(), 3, 3),
+        "a lease during three moves below level 8": former_moved_lease.initial(former, 3, 5),
         "a single voter replaced twice": membership.initial(rules, {0}, {1}, {2}, terms=3, entries=9),
         "one of two voters replaced": membership.initial(rules, {0, 1}, {1, 2}, terms=4, entries=7),
         "one of three voters replaced": membership.initial(rules, {0, 1, 2}, {1, 2, 3}, terms=2, entries=5),

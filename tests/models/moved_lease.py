@@ -1,13 +1,15 @@
-"""A model of the lease under which a client holds a lock, while the lock's slot moves to another group and
-back.
+"""A model of the lease under which a client holds a lock, while the lock's slot moves between two groups
+again and again, and joins the client's registration in each.
 
-While the client believes that it holds the lock, its registration there lives. Exactly-once rests on the
-same: a client whose lease has not run out takes "unknown session" from the slot's new owner for "nothing was
-applied".
+The lock is not released before the last time that the client was promised. Exactly-once rests on the same: a
+client whose lease has not run out relies on its row in the slot.
 
-The client registered with the first group, and uses other slots there, too. It may learn of a new map late,
-or miss one version. Keepalives and their confirmations may be late or lost. All clocks are the same here: the
-product takes care of different ones by a margin.
+The client is registered with both groups. It may learn of a new map late, or miss versions. Keepalives, JOINs
+and their answers may be late or lost. The client ends a registration as soon as its lease has run out. All
+clocks are the same here: the product takes care of different ones by a margin.
+
+A *punctual* client is one whose messages arrive: time passes only while it has nothing left to do. It must
+lose nothing, and always be able to get there.
 """
 
 from __future__ import annotations
@@ -30,18 +32,17 @@ class Rules(NamedTuple):
     outdated_map_is_not_confirmed: bool = True
     """Nor one with rows in slots that left after the version of the client's map."""
     client_compares_epochs: bool = True
-    """A client that sees a slot in the same group, but with another epoch, knows that its registration
-    moved."""
+    """A client that sees a slot in the same group, but with another epoch, knows that it has to join."""
+    row_waits_for_join: bool = True
+    """A row that arrives does not pass to the client's registration before the client asks for that."""
+    join_waits_for_later_lease: bool = True
+    """The client asks only when the registration's lease lasts at least as long as the slot's."""
+    late_answer_counts_not: bool = True
+    """The answer to a JOIN does not revive a lease that has run out."""
 
 
-class Keepalive(NamedTuple):
-    group: int
-    is_moved: bool
-    """Whether it names the registration by its number in the slot."""
-    version: int
-    sent: int
-    covers: bool
-    """Whether the client relies on it for the lock."""
+def _with(pair: tuple[int, ...], at: int, value: int) -> tuple[int, ...]:
+    return (value, pair[1]) if at == 0 else (pair[0], value)
 
 
 class Lease(NamedTuple):
@@ -49,119 +50,137 @@ class Lease(NamedTuple):
     moves_max: int
     end: int
     """When the model's time ends."""
+    is_punctual: bool
     now: int = 0
     moves: int = 0
-    """The moves that are released, and so the version of the map, unless the present one is published."""
+    """The moves that are released. A version of the map is also the slot's epoch in it."""
     step: int = SERVED
-    own: int = 0
-    """When the first group last heard of the client's own registration."""
-    moved: int | None = None
-    """When the owner last heard of the registration that came with the slot. None before the first move."""
-    has_ended: bool = False
-    """Whether the client's own registration has ended."""
+    expires: tuple[int, ...] = (TIMEOUT, TIMEOUT)
+    """By group: when it may end the client's registration; 0 once that has ended."""
+    left_at: tuple[int, ...] = (0, 0)
+    """By group: the version by which a row of that registration left."""
+    inherited: int = 0
+    """When the row expires while it waits for a JOIN; 0 while a registration has it."""
     is_held: bool = True
     """Whether the lock is the client's in the slot's rows."""
     known: int = 0
     """The version of the client's map."""
-    believed: int = TIMEOUT
-    """Until when the client believes that it holds the lock."""
-    keepalives: frozenset[Keepalive] = frozenset()
-    confirmed: frozenset[int] = frozenset()
-    """When the keepalives were sent whose confirmations are on their way, and which cover the lock."""
+    trusted: tuple[int, ...] = (TIMEOUT, TIMEOUT)
+    """By group: until when the client trusts its registration."""
+    unjoined: int = 0
+    """Until when the client trusts the row that has to join; 0 if it has."""
+    promised: int = TIMEOUT
+    asked: int = -1
+    """The epoch of the last JOIN that was sent."""
+    joined: int = -1
+    """The epoch of the last JOIN that was answered with OK."""
+    keepalive: tuple[int, int] | None = None
+    """The last one, for both groups: the client's version, and when it was sent."""
+    confirmed: tuple[int, ...] = (0, 0)
+    """By group: until when its last confirmation lets the client trust, while that is on its way."""
 
     @property
     def version(self) -> int:
         return self.moves + (self.step == PUBLISHED)
 
+    @property
+    def epoch(self) -> int:
+        """That of the slot's present rows. Its group is the epoch modulo 2."""
+        return self.moves + (self.step >= ACTIVE)
+
+    @property
+    def believed(self) -> int:
+        """Until when the client believes that it holds the lock."""
+        return self.unjoined or self.trusted[self.known % 2]
+
     def fault(self) -> str | None:
-        if self.now < self.believed and not self.is_held:
-            return "the client believes that it holds a lock that was released"
+        if self.now < self.promised and not self.is_held:
+            return "the lock was released before the time that its holder was promised"
+        if self.is_punctual and self.now >= self.believed:
+            return "a client whose messages arrive has lost its lock"
         return None
 
     def is_settled(self) -> bool:
         return self.now == self.end
 
     def steps(self) -> Iterator[tuple[str, Lease]]:
-        if self.now < self.end:
+        for name, after in (*self._time(), *self._move(), *self._groups(), *self._client()):
+            is_longer = after.believed > max(after.promised, after.now)
+            yield name, after._replace(promised=after.believed) if is_longer else after
+
+    def _time(self) -> Iterator[tuple[str, Lease]]:
+        is_idle = self.step == SERVED and self.known == self.version and not self.unjoined
+        is_idle = is_idle and min(self.trusted) == self.now + TIMEOUT
+        if self.now < self.end and (is_idle or not self.is_punctual):
             now = self.now + 1
-            keepalives = frozenset(
-                keepalive for keepalive in self.keepalives if keepalive.sent + TIMEOUT > now
-            )
-            confirmed = frozenset(sent for sent in self.confirmed if sent + TIMEOUT > now)
-            yield "a second passes", self._replace(now=now, keepalives=keepalives, confirmed=confirmed)
-        yield from self._move()
-        yield from self._expire()
-        yield from self._client()
-        for keepalive in self.keepalives:
-            following = self._heard(keepalive)
-            if following is not self:
-                yield f"group {keepalive.group + 1} gets the {keepalive}", following
+            keepalive = self.keepalive if self.keepalive and self.keepalive[1] + TIMEOUT > now else None
+            yield "a second passes", self._replace(now=now, keepalive=keepalive)
 
     def _move(self) -> Iterator[tuple[str, Lease]]:
-        source = self.moves % 2 + 1
+        source, target = self.moves % 2, 1 - self.moves % 2
         if self.step == SERVED and self.moves < self.moves_max:
-            yield f"group {source} freezes the slot", self._replace(step=FROZEN)
+            yield f"group {source + 1} freezes the slot", self._replace(step=FROZEN)
         elif self.step == FROZEN:
-            lives = self.moves > 0 or not self.has_ended
-            yield f"group {source} thaws the slot", self._replace(step=SERVED, is_held=self.is_held and lives)
-            active = self._replace(step=ACTIVE, moved=self.now, is_held=self.is_held and lives)
-            yield f"group {3 - source} activates the slot", active
+            yield f"group {source + 1} thaws the slot", self._replace(step=SERVED)
+            active = self._replace(step=ACTIVE, inherited=self.now + TIMEOUT)
+            if not self.inherited:
+                active = active._replace(left_at=_with(self.left_at, source, self.moves + 1))
+            if not self.rules.row_waits_for_join and self.expires[target]:
+                active = active._replace(inherited=0, expires=_with(self.expires, target, self.now + TIMEOUT))
+            yield f"group {target + 1} activates the slot", active
         elif self.step == ACTIVE:
             yield "group 0 publishes the new map", self._replace(step=PUBLISHED)
         elif self.step == PUBLISHED:
-            yield f"group {source} releases the slot", self._replace(step=SERVED, moves=self.moves + 1)
+            yield f"group {source + 1} releases the slot", self._replace(step=SERVED, moves=self.moves + 1)
 
-    def _expire(self) -> Iterator[tuple[str, Lease]]:
-        """Ends registrations of which their groups have not heard. That releases nothing in frozen slots."""
-        if not self.has_ended and self.now >= self.own + TIMEOUT:
-            is_own = self.moves == 0 and self.step == SERVED
-            ended = self._replace(has_ended=True, is_held=self.is_held and not is_own)
-            yield "the client's own registration ends", ended
-        if (
-            self.moved is not None
-            and self.is_held
-            and self.now >= self.moved + TIMEOUT
-            and self.step != FROZEN
-        ):
-            yield "the moved registration ends", self._replace(is_held=False)
+    def _groups(self) -> Iterator[tuple[str, Lease]]:
+        owner = self.epoch % 2
+        for group, expires in enumerate(self.expires):
+            if expires and self.now >= min(expires, self.trusted[group]):
+                is_held = self.is_held and (group != owner or self.inherited > 0)
+                ended = self._replace(expires=_with(self.expires, group, 0), is_held=is_held)
+                yield f"the registration in group {group + 1} ends", ended
+        if self.is_held and 0 < self.inherited <= self.now:
+            yield "the row expires", self._replace(is_held=False)
+        if self.epoch == self.asked and self.step != FROZEN and self.expires[owner]:
+            yield f"group {owner + 1} gets the JOIN", self._replace(inherited=0, joined=self.epoch)
+        for group, expires in enumerate(self.expires):
+            if expires and self.keepalive:
+                version, sent = self.keepalive
+                after = self._replace(expires=_with(self.expires, group, self.now + TIMEOUT))
+                if self._confirms(group, version) and sent + TIMEOUT > self.trusted[group]:
+                    after = after._replace(confirmed=_with(self.confirmed, group, sent + TIMEOUT))
+                yield f"group {group + 1} gets the keepalive of {sent} with map {version}", after
+
+    def _confirms(self, group: int, version: int) -> bool:
+        if group == self.moves % 2 and self.step != SERVED:
+            had_row = not self.inherited if self.step == FROZEN else self.left_at[group] > self.moves
+            if had_row:
+                return not self.rules.frozen_is_not_confirmed
+        return version >= self.left_at[group] or not self.rules.outdated_map_is_not_confirmed
 
     def _client(self) -> Iterator[tuple[str, Lease]]:
+        group = self.known % 2
         if self.known < self.version:
-            yield f"the client gets map {self.version}", self._replace(known=self.version)
-        for sent in self.confirmed:
-            if self.now < self.believed < sent + TIMEOUT:
-                yield f"the client gets the confirmation for {sent}", self._replace(believed=sent + TIMEOUT)
-        owner = self.known % 2
-        is_moved = self.known > 0 if self.rules.client_compares_epochs else owner != 0
-        sent = {Keepalive(0, False, self.known, self.now, not is_moved)}
-        if is_moved:
-            sent.add(Keepalive(owner, True, self.known, self.now, True))
-        if self.now < self.believed and not self.keepalives.issuperset(sent):
-            yield (
-                f"the client sends keepalives with map {self.known}",
-                self._replace(keepalives=self.keepalives | sent),
-            )
-
-    def _heard(self, keepalive: Keepalive) -> Lease:
-        source = self.moves % 2
-        serving = 1 - source if self.step >= ACTIVE else source
-        is_frozen = self.step != SERVED and keepalive.group == source and self.rules.frozen_is_not_confirmed
-        if keepalive.is_moved:
-            if self.moved is None or not self.is_held or (keepalive.group != serving and not is_frozen):
-                return self
-            after = self if is_frozen and self.step != FROZEN else self._replace(moved=self.now)
-        else:
-            if self.has_ended:
-                return self
-            after = self._replace(own=self.now)
-            is_frozen = is_frozen and self.moves == 0
-            if self.moves and not keepalive.version and self.rules.outdated_map_is_not_confirmed:
-                return after
-        if is_frozen or not keepalive.covers:
-            return after
-        return after._replace(confirmed=after.confirmed | {keepalive.sent})
+            has_moved = self.rules.client_compares_epochs or self.version % 2 != group
+            unjoined = self.believed if has_moved else self.unjoined
+            yield f"the client gets map {self.version}", self._replace(known=self.version, unjoined=unjoined)
+        for at, until in enumerate(self.confirmed):
+            if self.now < self.trusted[at] < until:
+                renewed = self._replace(trusted=_with(self.trusted, at, until))
+                text = f"group {at + 1} confirms the lease until {until}"
+                yield text, renewed._replace(confirmed=_with(self.confirmed, at, 0))
+        if self.now:
+            yield "the client sends a keepalive", self._replace(keepalive=(self.known, self.now))
+        if not self.unjoined or self.now >= self.trusted[group]:
+            return
+        is_later = self.trusted[group] >= self.unjoined or not self.rules.join_waits_for_later_lease
+        if self.now < self.unjoined and is_later:
+            yield "the client sends a JOIN", self._replace(asked=self.known)
+        if self.joined == self.known and (self.now < self.unjoined or not self.rules.late_answer_counts_not):
+            yield "the client gets the answer to its JOIN", self._replace(unjoined=0)
 
 
-def initial(rules: Rules, moves: int, end: int) -> Lease:
+def initial(rules: Rules, moves: int, end: int, *, is_punctual: bool = False) -> Lease:
     """The client holds the lock in the first group."""
-    return Lease(rules, moves, end)
+    return Lease(rules, moves, end, is_punctual)

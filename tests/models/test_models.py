@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.models import membership, moved_lease, slot_move
+from tests.models import former_moved_lease, membership, moved_lease, slot_move
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -31,14 +31,29 @@ def test_each_rule_of_slot_moves_is_needed(rule: str) -> None:
     assert explore(slot_move.initial(slot_move.Rules(**{rule: False}), bounds)).fault
 
 
-def test_a_client_never_believes_in_a_lock_that_was_released_during_moves() -> None:
-    _without_fault(moved_lease.initial(moved_lease.Rules(), 2, 4))
+def test_a_lock_is_never_released_before_its_promised_time_during_moves() -> None:
+    _without_fault(moved_lease.initial(moved_lease.Rules(), 2, 2))
+
+
+def test_a_client_whose_messages_arrive_keeps_its_lock_while_the_slot_returns_again_and_again() -> None:
+    _without_fault(moved_lease.initial(moved_lease.Rules(), 4, 2, is_punctual=True))
 
 
 @pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("rule", moved_lease.Rules._fields)
 def test_each_rule_of_leases_in_moved_slots_is_needed(rule: str) -> None:
-    assert explore(moved_lease.initial(moved_lease.Rules(**{rule: False}), 2, 4)).fault
+    assert explore(moved_lease.initial(moved_lease.Rules(**{rule: False}), 2, 2)).fault
+
+
+@pytest.mark.long("seeds")
+def test_a_client_never_believes_in_a_lock_that_was_released_during_moves_below_level_8() -> None:
+    _without_fault(former_moved_lease.initial(former_moved_lease.Rules(), 2, 4))
+
+
+@pytest.mark.long("planted-bugs")
+@pytest.mark.parametrize("rule", former_moved_lease.Rules._fields)
+def test_each_rule_of_leases_in_moved_slots_is_needed_below_level_8(rule: str) -> None:
+    assert explore(former_moved_lease.initial(former_moved_lease.Rules(**{rule: False}), 2, 4)).fault
 
 
 REPLACED: list[tuple[set[int], ...]] = [({0}, {1}), ({0}, {0, 1}, {1}), ({0, 1}, {1, 2}), ({0, 1}, {2, 3})]

@@ -102,7 +102,7 @@ def test_a_lease_is_suspended_then_lost_by_the_clients_own_clock_before_the_grou
     driver.unreachable = set()
     again = driver.command(ref, LockOp.ACQUIRE, [], deferred=True)
     driver.wait(again)
-    assert again.number != lease.number
+    assert again.incarnation != lease.number
     assert lease.state(driver.now_ms) == LeaseState.LOST
 
 

@@ -13,14 +13,16 @@ from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.ids import GROUP_SLOT, GroupId
 from quorate.primitives.lock_machine import Op as LockOp
 from quorate.primitives.lock_machine import QueryOp as LockQuery
 from quorate.primitives.map_machine import Op as MapOp
+from quorate.primitives.records import Command
 from quorate.primitives.reference import Reference
 from quorate.router.session.calls import Call
 from quorate.router.session.connections import REFRESH_MS
-from quorate.router.session.groups import MOVED_KEPT_MAX
+from quorate.router.session.former_moves import MOVED_KEPT_MAX
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES
@@ -31,6 +33,17 @@ from tests.helpers.router_model import RandomFaults
 _NUMBER = struct.Struct(">q")
 _U64 = struct.Struct(">Q")
 SHORT = SessionSettings(timeout_ms=1000, idle_ms=3000)
+
+
+@pytest.fixture(autouse=True, params=[LEVEL_OF_HOLDS - 1, LEVEL_OF_HOLDS], ids="level {}".format)
+def level(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> int:
+    """The level of new clusters: slots join the client's registration, or bring their own."""
+    monkeypatch.setattr("tests.helpers.router_model.LEVEL", request.param)
+    return request.param
+
+
+without_joins = pytest.mark.parametrize("level", [LEVEL_OF_HOLDS - 1], indirect=True)
+with_joins = pytest.mark.parametrize("level", [LEVEL_OF_HOLDS], indirect=True)
 
 
 def cell_of(driver: Driver, ref: Reference) -> Cell:
@@ -239,6 +252,7 @@ def stay_beside(driver: Driver, ref: Reference, ms: int) -> None:
         driver.pass_ms(50)
 
 
+@without_joins
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("away_ms", range(2500, 6001, 250))
 @pytest.mark.parametrize("earlier", [1, 3])
@@ -324,6 +338,7 @@ def test_a_client_loses_nothing_when_a_slot_returns_to_another_group_that_gave_t
     assert lease.clock.is_alive(driver.now_ms) and not driver.lost
 
 
+@without_joins
 def test_a_client_keeps_its_lock_when_more_slots_leave_and_return_than_it_keeps_alive() -> None:
     cluster = MovingCluster(groups=2, cells=4)
     cluster.moving[GroupId(2)].revision = 100_000  # The groups give different session numbers.
@@ -450,7 +465,7 @@ def a_lock_under_a_shared_number() -> tuple[Driver, Held, Reference]:
     cluster.publish(cell)
     driver.wait(asked)
     assert asked.answer is not None and asked.answer.code == Code.OK and ref.primitive is not None
-    assert asked.number == target.own[driver.core.session_id].number
+    assert asked.incarnation == target.own[driver.core.session_id].number
     lease = driver.core.slot_lease(ref.primitive.slot)
     assert lease is not None
     lease.hold()
@@ -465,6 +480,7 @@ def test_a_lock_keeps_the_registration_alive_whose_number_it_shares() -> None:
     assert answer is not None and answer.code == Code.OK, "the group agrees that it was held"
 
 
+@without_joins
 def test_a_client_that_registers_anew_first_gives_up_a_lock_under_the_former_number() -> None:
     driver, (_, _, lease), other = a_lock_under_a_shared_number()
     assert other.primitive is not None
@@ -477,6 +493,130 @@ def test_a_client_that_registers_anew_first_gives_up_a_lock_under_the_former_num
     driver.run(lambda: call.done)
     assert not lease.clock.is_alive(driver.now_ms)
     assert lease.clock in driver.lost
+
+
+def holder(driver: Driver, ref: Reference) -> bytes:
+    """What the group says of the lock's holder; empty if it is free."""
+    (answer,) = driver.wait(driver.query(ref, LockQuery.HOLDER, []))
+    return answer.result
+
+
+@with_joins
+@pytest.mark.long("seeds", but_first=True)
+@pytest.mark.parametrize("away_ms", [1100, 0, 600, 3500])
+def test_a_client_loses_nothing_while_hundreds_of_its_slots_return_again_and_again(away_ms: int) -> None:
+    cluster = MovingCluster(groups=2, cells=4)
+    driver = Driver(cluster, settings=SHORT)
+    locks, counters = [lock(f"l{at}") for at in range(12)], [counter(f"c{at}") for at in range(300)]
+    held = [acquired(driver, ref) for ref in locks]
+    for turn in range(1, 5):
+        answers = driver.wait(*(add(driver, ref) for ref in counters))
+        assert {_NUMBER.unpack(answer.result)[0] for answer in answers} == {turn}
+        for cell in cluster.cells[1:3]:
+            cluster.move(cell, 3 - cell.owner.id)
+        driver.pass_ms(away_ms)
+    assert all(lease.clock.is_alive(driver.now_ms) for _, lease in held) and not driver.lost
+    releases = [driver.command(ref, LockOp.RELEASE, [one[0]]) for ref, one in zip(locks, held, strict=True)]
+    assert {answer.code for answer in driver.wait(*releases)} == {Code.OK}, "the groups agree"
+
+
+@with_joins
+def test_a_client_renews_one_lease_in_each_group_and_leaves_nothing_else_behind() -> None:
+    cluster = MovingCluster()
+    driver = Driver(cluster, settings=SHORT)
+    for at in range(20):
+        acquired(driver, lock(f"l{at}"))
+        driver.wait(add(driver, counter(f"c{at}")))
+    for cell in cluster.cells:
+        cluster.move(cell, next_group(cell))
+    driver.pass_ms(2 * SHORT.timeout_ms)
+    assert [len(group.leases) for group in cluster.moving.values()] == [1, 1, 1]
+    assert not any(group.joins.pipelines for group in driver.core.groups.values()) and not driver.lost
+
+
+def a_lock_that_moves_to_another() -> tuple[Driver, Held, Held]:
+    """A client, a lock whose slot has just moved, and a lock that it held in the target before."""
+    driver = Driver(MovingCluster(), settings=SHORT)
+    held = [Held(ref, *acquired(driver, ref)) for ref in (lock(f"l{at}") for at in range(12))]
+    cell = cell_of(driver, held[0].ref)
+    staying = next(one for one in held if cell_of(driver, one.ref).owner.id == next_group(cell))
+    driver.cluster.move(cell, next_group(cell))
+    return driver, held[0], staying
+
+
+@with_joins
+@pytest.mark.parametrize("is_applied", [False, True])
+def test_a_slot_that_cannot_join_in_time_is_freed_and_costs_nothing_else(
+    monkeypatch: pytest.MonkeyPatch, is_applied: bool
+) -> None:
+    driver, moved, staying = a_lock_that_moves_to_another()
+    join = driver.cluster._join
+
+    def refused(cell: Cell, command: Command) -> int:
+        if is_applied:
+            join(cell, command)
+        return Code.BAD_REQUEST
+
+    with monkeypatch.context() as patch:
+        patch.setattr(driver.cluster, "_join", refused)
+        driver.run(lambda: moved.lease.clock in driver.lost)
+    driver.pass_ms(2 * SHORT.timeout_ms)
+    assert not holder(driver, moved.ref)
+    assert staying.lease.clock.is_alive(driver.now_ms) and holder(driver, staying.ref)
+    acquired(driver, moved.ref)
+
+
+@with_joins
+def test_a_client_that_registers_anew_ends_nothing_that_came_without_its_knowledge() -> None:
+    driver, moved, staying = a_lock_that_moves_to_another()
+    staying.lease.clock.lose()
+    driver.core.groups[staying.lease.clock.group].check_leases(driver.now_ms)
+    acquired(driver, staying.ref)
+    driver.pass_ms(3 * SHORT.timeout_ms)
+    assert moved.lease.clock.is_alive(driver.now_ms) and holder(driver, moved.ref)
+
+
+@with_joins
+def test_the_time_left_of_a_lease_never_shrinks_when_its_slot_joins() -> None:
+    for phase_ms in (0, 50, 125):
+        driver = Driver(MovingCluster(), settings=SHORT)
+        held = []
+        for at in range(8):  # The groups' leases are renewed at different times.
+            held.append(acquired(driver, lock(f"l{at}"))[1])
+            driver.pass_ms(phase_ms)
+        promised = [lease.clock.deadline_ms for lease in held]
+        for cell in driver.cluster.cells:
+            driver.cluster.move(cell, next_group(cell))
+        driver.wait(driver.query(lock("l0"), LockQuery.HOLDER, []))
+        for _ in range(100):
+            assert all(lease.clock.deadline_ms >= at for lease, at in zip(held, promised, strict=True))
+            promised = [lease.clock.deadline_ms for lease in held]
+            driver.step()
+
+
+@with_joins
+def test_what_a_caller_begins_to_hold_just_after_the_move_is_kept() -> None:
+    driver, ref = Driver(MovingCluster(), settings=SHORT), lock("l")
+    acquired(driver, ref)[1].release()
+    driver.cluster.move(cell_of(driver, ref), next_group(cell_of(driver, ref)))
+    holder(driver, ref)
+    lease = driver.core.slot_lease(ref.primitive.slot)
+    lease.hold()
+    driver.pass_ms(3 * SHORT.timeout_ms)
+    assert lease.clock.is_alive(driver.now_ms) and holder(driver, ref)
+
+
+@without_joins
+@pytest.mark.long("seeds", but_first=True)
+@pytest.mark.parametrize("seed", range(10 * TIMES))
+def test_a_client_loses_nothing_when_the_level_rises_while_its_slots_move(seed: int) -> None:
+    driver = Driver(MovingCluster(cells=6), seed=seed, delay_ms=(1, 8))
+    held = [acquired(driver, lock(f"l{at}")) for at in range(4)]
+    driver.at(300 + 100 * (seed % 10), lambda: setattr(driver.cluster, "level", LEVEL_OF_HOLDS))
+    assert count_while_slots_move(driver, seed, calm_ms=0) == 0
+    driver.pass_ms(30_000)
+    assert all(lease.clock.is_alive(driver.now_ms) for _, lease in held) and not driver.lost
+    assert all(holder(driver, lock(f"l{at}")) for at in range(4))
 
 
 @pytest.mark.parametrize("seed", range(2 * TIMES))
@@ -539,7 +679,8 @@ def test_each_command_counts_once_whatever_moves_and_fails(seed: int) -> None:
             if ref.name in held and ref.primitive is not None:
                 clock, slot = held[ref.name][1].clock, ref.primitive.slot
                 if clock.is_alive(driver.now_ms):
-                    granted = cluster.lease_of(driver.core.session_id, 0, clock.number, slot)
+                    incarnation = driver.core.groups[clock.group].pipeline(slot).incarnation
+                    granted = cluster.lease_of(driver.core.session_id, 0, incarnation, slot)
                     assert granted is not None and granted.is_alive, "believed held, but it is not"
 
     for _ in range(300):
@@ -650,7 +791,9 @@ def test_a_new_client_loses_nothing_while_the_slots_of_its_first_commands_move(s
 
 @pytest.mark.long("seeds", but_first=True)
 @pytest.mark.parametrize("seed", range(4 * TIMES))
-def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_expired(seed: int) -> None:
+def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_expired(
+    seed: int, level: int
+) -> None:
     settings = SessionSettings(timeout_ms=1500, idle_ms=400)
     driver = Driver(MovingCluster(cells=6), seed=seed, settings=settings, delay_ms=(1, 8))
 
@@ -660,4 +803,5 @@ def test_each_command_counts_once_in_slots_that_return_before_or_after_its_row_e
         driver.at(100, stay_registered)
 
     stay_registered()
-    count_while_slots_move(driver, seed, calm_ms=2000)
+    unknown = count_while_slots_move(driver, seed, calm_ms=2000)
+    assert not (unknown or driver.lost) or level < LEVEL_OF_HOLDS

@@ -525,6 +525,7 @@ def test_large_values_for_several_groups_of_one_node_go_through_in_bounded_frame
 
 def test_calls_follow_their_slot_to_its_new_owner_in_a_newer_map() -> None:
     cluster = ModelCluster(groups=2)
+    cluster.level = 2  # This model's groups take no JOIN.
     driver = Driver(cluster, settings=SessionSettings(window=1))
     ref = next(ref for ref in map(counter, "abcdefgh") if _lives_in(driver, ref, 1))
     cluster.lead(1, 0)

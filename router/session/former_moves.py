@@ -1,0 +1,287 @@
+"""How a client follows slots in a cluster below level 8, whose groups know no JOIN.
+
+The commands of a slot that has moved go on under the same session number, and the slot has a lease of its
+own: a registration that came with it. The client keeps that while it may need the number in the slot again,
+see :meth:`MovedRegistration.is_wanted`. If the slot returns later, a probe finds out whether the number is
+free there. If it is not, the client registers anew, and loses what it holds in the group.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.handle import LeaseState
+from quorate.primitives.ids import GroupId
+from quorate.primitives.records import Answer
+from quorate.router.session.calls import Call, SessionContext, session_lost
+from quorate.router.session.connections import Outgoing
+from quorate.router.session.pipelines import Pipeline
+from quorate.router.session.registrations import Event, Registration, RegistrationState, end_request
+from quorate.router.session.slot_commands import Pace
+
+FORMER_NUMBERS_MAX: Final = 32
+"""The client remembers this many former session numbers for a slot. Groups have long forgotten older ones."""
+MOVED_KEPT_MAX: Final = 256
+"""If more slots have moved to the group, all join the client's own registration as soon as they are idle,
+because each costs time whenever the client sends something to the group. Keeping some would keep the rows of
+the others from expiring: slots of one move share a lease."""
+
+_READY: Final = RegistrationState.READY
+_LAPSED: Final = RegistrationState.LAPSED
+
+
+class ProbingRegistration(Registration):
+    """A registration that uses no number twice in a slot while a row under it may be there."""
+
+    __slots__ = ()
+
+    def renew(self, now_ms: int, is_needed: bool) -> bool:
+        self.probe()
+        return super().renew(now_ms, is_needed)
+
+    def probe(self) -> None:
+        """Probes each slot that is about to begin anew under a number that the client has used there before:
+        the slot has returned, or two groups gave the same number. Gives up the number if a probe would not
+        do, since a former command may still arrive, or wait in the slot."""
+        context, former = self._context, self._context.former_numbers
+        if not former or context.can_join or self.state is not _READY:
+            return
+        for slot, pipeline in self.active.items():
+            if not pipeline.has_numbers and slot in former and self.number in former[slot]:
+                left = former[slot][self.number]
+                if left is None or left[0] >= context.epoch(slot):
+                    self.give_up_number()
+                    return
+                pipeline.probe(left[1])
+
+    def _applied(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
+        probed = pipeline.probed_revision
+        if probed and (answer.code != Code.OK or answer.revision <= probed):
+            pipeline.settle(call)  # The former row is still there.
+            if self.state is _READY:
+                self.give_up_number()
+        else:
+            pipeline.probed_revision = 0
+            super()._applied(pipeline, call, answer)
+
+    def give_up_number(self) -> None:
+        """Stops using the number. The client loses what it holds under it."""
+        is_busy = self.is_busy
+        self._lapse(is_busy)
+        if is_busy:
+            self._lose_all_deferred()
+        else:
+            self._happened(Event.DRAINED)
+            self._drop_numbers()
+
+    def _end_numbering(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
+        context = self._context
+        if pipeline.has_numbers and not context.can_join:
+            is_left = self.state is _READY and pipeline.is_idle and pipeline.has_row
+            used = context.former_numbers.setdefault(pipeline.slot, {})
+            used.pop(self.number, None)
+            used[self.number] = (context.epoch(pipeline.slot), pipeline.revision) if is_left else None
+            if len(used) > FORMER_NUMBERS_MAX:
+                del used[next(iter(used))]
+        return super()._end_numbering(pipeline, error)
+
+    def remove(self, slot: int) -> list[Call]:
+        """Ends a slot's numbering. Returns the calls that are to be sent under another one."""
+        self.hold_back(slot)
+        pipeline = self.pipelines.pop(slot, None)
+        return [] if pipeline is None else self._end_numbering(pipeline).waiting.drain()
+
+
+class MovedRegistration(ProbingRegistration):
+    """A registration that came with a slot from another group."""
+
+    __slots__ = (
+        "_is_confirmed", "_is_unknown", "_source", "_wanted_until_ms", "barred_in", "is_shared", "is_surplus",
+    )  # fmt: skip
+
+    def __init__(self, group: GroupId, slot: int, context: SessionContext, pace: Pace) -> None:
+        super().__init__(group, context, pace)
+        self.slot = slot
+        self.is_shared = False
+        """Whether the group may count the slot's commands under the client's own registration there. It does
+        if that has the same number, and the session had no row in the slot when that moved."""
+        self.barred_in: list[Registration] = []
+        """The client's own registrations that had the same number when the slot came to their group. If it
+        brought a row, the group refuses that registration in the slot for good."""
+        self.is_surplus = False
+        """Whether it is not to be kept while idle, because too many slots have moved."""
+        self._source: Registration | None = None
+        """The client's own registration in a former group, which has the number."""
+        self._wanted_until_ms = 0
+        """When to look again whether that still needs the number."""
+        self._is_confirmed = False
+        """Whether the group has confirmed the lease, so that it knew the registration."""
+        self._is_unknown = False
+        """The group does not know this registration, although its lease holds: the session had nothing in the
+        slot when that moved, so no command that was sent took effect."""
+
+    def inherit(self, now_ms: int, former: Registration) -> None:
+        """Takes over this registration's slot, which came from another group: its commands, its number and
+        its lease as the former group last confirmed it."""
+        slot = self.slot
+        self._source = former
+        if isinstance(former, MovedRegistration):
+            self._source, self._is_unknown = former._source, former._is_unknown
+        self.state, self.number, self.lease = former.state, former.number, former.lease
+        if former.state is RegistrationState.LEAVING:
+            self._end_request = end_request(self._context, self.group, self.number, slot)
+            return
+        pipeline = self.pipelines[slot] = former.pipelines.pop(slot)
+        former.hold_back(slot)
+        if pipeline.has_numbers:  # There may be a row, even if no answer has shown it yet.
+            self._wanted_until_ms = now_ms + self._context.settings.idle_ms
+        if former.state is _READY and former.lease is not None:
+            self.lease = former.lease.successor(self.group)
+            if pipeline.lease is not None:
+                pipeline.lease.follow(self.lease)
+            self.keepalive_ms = now_ms
+        for call in pipeline.calls():
+            call.group = self.group
+        self.rewind_pipeline(pipeline)
+
+    def is_wanted(self, now_ms: int) -> bool:
+        """Whether the slot should keep this registration although it is idle. The client may hold something
+        under the same number in the group that the slot came from. If the slot returned there before an
+        abandoned row has expired, its commands could not begin anew under that number, so the client would
+        have to give that up. A registration that is barred from the slot can never begin anew there."""
+        if now_ms < self._wanted_until_ms:
+            return True
+        source, pipeline = self._source, self.pipelines.get(self.slot)
+        if source is None or pipeline is None or not pipeline.has_row:
+            return False
+        is_barred = any(own.uses(self.number) for own in self.barred_in)
+        if not is_barred and not (source.uses(self.number) and _holds_or_waits(source)):
+            return False
+        self._wanted_until_ms = now_ms + self._context.settings.idle_ms
+        return True
+
+    @property
+    def is_over(self) -> bool:
+        """Whether a lost registration is of no more use."""
+        if self.state is _LAPSED:
+            return self.is_drained and self._end_request is None
+        return self.state is RegistrationState.NONE
+
+    def lease_state(self, now_ms: int) -> str:
+        return LeaseState.CONNECTED if self._is_unknown else super().lease_state(now_ms)
+
+    def confirmed(self, now_ms: int, sent_ms: int) -> None:
+        super().confirmed(now_ms, sent_ms)
+        self._is_confirmed = True
+
+    @property
+    def _may_be_unknown(self) -> bool:
+        """Whether nothing shows that the group has ever known the registration."""
+        return not (self.is_shared or self._is_confirmed or self.lease is None or self.lease.is_in_use)
+
+    def reported_gone(self, now_ms: int) -> None:
+        """The group answered a keepalive with the end of the registration. If it may never have known the
+        registration, the answers to the first commands decide: the slot may return before those arrive."""
+        self.check_lease(now_ms)
+        pipeline = self.pipelines.get(self.slot)
+        if not (self._may_be_unknown and pipeline is not None and pipeline.is_busy and not pipeline.has_row):
+            self._ended()
+
+    def _ended(self) -> None:
+        if self.state is _READY and self._may_be_unknown:
+            self._is_unknown = True
+            self._lapse(is_told=False)
+        else:
+            super()._ended()
+
+    def _on_session_lost(self, pipeline: Pipeline, call: Call, answer: Answer) -> None:
+        self._ended()
+        if not self._is_unknown or pipeline.has_row or not answer.revision:
+            self._refused(pipeline, call, self._is_unknown or (call.sends == 1 and answer.revision > 0))
+            return
+        # The slot has no row under this number, and the group refuses the other commands, too. Those of
+        # former epochs are refused everywhere. So the number is as good as unused, should the slot return.
+        pipeline.forget_requests()
+        for sent in (*pipeline.plain.values(), *pipeline.deferred.values()):
+            self._refused(pipeline, sent, is_unapplied=True)
+        pipeline.forget_numbers()
+
+
+def _holds_or_waits(registration: Registration) -> bool:
+    """Whether something is held, or a call waits for a grant."""
+    held = registration.lease is not None and registration.lease.is_in_use
+    return held or any(pipeline.deferred for pipeline in registration.pipelines.values())
+
+
+class FormerMoves:
+    """The client's own registration with a group, and those that came there with slots."""
+
+    __slots__ = ("_context", "_pace", "moved_in", "own")
+
+    def __init__(self, group: GroupId, context: SessionContext, pace: Pace) -> None:
+        self._context: Final = context
+        self._pace: Final = pace
+        self.own: Final = ProbingRegistration(group, context, pace)
+        self.moved_in: Final[dict[int, MovedRegistration]] = {}
+        """By slot."""
+
+    @property
+    def needs_own(self) -> bool:
+        """Whether commands are under way or something is held that may depend on the client's own
+        registration."""
+        return any(moved.is_shared and moved.is_in_use for moved in self.moved_in.values())
+
+    def add_requests(self, now_ms: int, outgoing: Outgoing) -> bool:
+        """Adds what the slots that came may send now. Returns whether there was room for all."""
+        for moved in self.moved_in.values():
+            if not moved.has_work:
+                continue
+            moved.probe()
+            if not (moved.add_control_requests(now_ms, outgoing) and moved.add_commands(now_ms, outgoing)):
+                return False
+        return True
+
+    def take_over(self, now_ms: int, slot: int, former: FormerMoves) -> list[Call]:
+        """Takes over a slot that moved here from ``former``, which may be this group. Returns the calls that
+        have no number yet, if the slot's numbering ends."""
+        own, came = self.own, former.moved_in.pop(slot, None)
+        if came is None and former.own.state is not _READY and former.own.state is not _LAPSED:
+            return former.own.remove(slot)
+        moved = self.moved_in[slot] = MovedRegistration(own.group, slot, self._context, self._pace)
+        moved.inherit(now_ms, came or former.own)
+        if came is not None:
+            moved.barred_in = [one for one in came.barred_in if one is not own]
+        if own.number == moved.number:
+            moved.barred_in.append(own)
+            moved.is_shared = slot in moved.pipelines and not moved.pipelines[slot].has_row
+        if moved.is_shared and own.state in (RegistrationState.REGISTERING, RegistrationState.LEAVING):
+            self.end_shared()  # The request that ends the number is under way.
+        return []
+
+    def end_shared(self) -> None:
+        """Gives up what may depend on the client's own registration, since that ends."""
+        for moved in self.moved_in.values():
+            if moved.is_shared and moved.state is _READY:
+                moved.give_up_number()
+
+    def join_moved(self, now_ms: int) -> None:
+        """Moves slots that came from other groups to the client's own registration, if nothing depends on the
+        former one any more."""
+        own, former = self.own, self._context.former_numbers
+        are_too_many = len(self.moved_in) > MOVED_KEPT_MAX
+        for slot, moved in list(self.moved_in.items()):
+            if moved.state is _READY:
+                moved.is_surplus = moved.is_surplus or are_too_many
+                if (not moved.is_surplus and moved.is_wanted(now_ms)) or moved.is_in_use:
+                    continue
+                # Under a number that the slot knows already, new commands would count as former ones.
+                is_used = own.number == moved.number or (slot in former and own.number in former[slot])
+                if is_used and own.state is _READY:
+                    continue
+            elif not moved.is_over:
+                continue
+            del self.moved_in[slot]
+            for call in moved.remove(slot):
+                own.add(call)

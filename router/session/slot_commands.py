@@ -1,0 +1,154 @@
+"""The commands that a session has for the slots of one group, and the pace at which it sends them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.codec import pack
+from quorate.primitives.errors import SessionLost
+from quorate.primitives.ids import GroupId
+from quorate.primitives.records import Answer, SessionOp, Type
+from quorate.router.session.calls import Call, CallKind, SessionContext, error_of, session_lost
+from quorate.router.session.leases import LeaseClock, SlotLease
+from quorate.router.session.pipelines import Pipeline
+from quorate.router.session.settings import Backoff
+
+
+class Pace:
+    """How a group answers this client, and when to send to it again."""
+
+    __slots__ = ("_random", "_stall_first_ms", "backoff", "blocked_until_ms", "stall_ms", "waiting_since_ms")
+
+    def __init__(self, context: SessionContext) -> None:
+        settings = context.settings
+        self._random: Final = context.random
+        self.backoff: Final = Backoff(context.random, settings.backoff_first_ms, settings.backoff_max_ms)
+        self.blocked_until_ms = 0
+        """Nothing is sent before this time."""
+        self.waiting_since_ms: int | None = None
+        """Since when an answer is outstanding that should come at once; None if there is none."""
+        self._stall_first_ms: Final = settings.stall_ms
+        self.stall_ms = settings.stall_ms
+        """How long to wait for such an answer before trying another node."""
+
+    def sent(self, now_ms: int, call: Call) -> None:
+        """Counts a request for ``call``."""
+        call.sends += 1
+        if self.waiting_since_ms is None and not call.deferred:
+            self.waiting_since_ms = now_ms
+
+    def block(self, now_ms: int, hint_ms: int = 0) -> None:
+        """Sends nothing for a while, with exponential backoff, but at least for as long as the node has asked
+        for. Clients that were refused together return at different times."""
+        wait_ms = self.backoff.next_ms()
+        if hint_ms > wait_ms:
+            wait_ms = hint_ms + self._random.randrange(0, hint_ms // 2 + 1)
+        self.blocked_until_ms = now_ms + wait_ms
+
+    def succeeded(self) -> None:
+        """The group served a request."""
+        if self.backoff.tries:
+            self.backoff.reset()
+            self.stall_ms = self._stall_first_ms
+
+
+class SlotCommands:
+    """The pipelines of some slots of a group: those of a registration, or those that wait to join it."""
+
+    __slots__ = ("_context", "_pace", "active", "group", "pipelines")
+
+    def __init__(self, group: GroupId, context: SessionContext, pace: Pace) -> None:
+        self.group: Final = group
+        self._context: Final = context
+        self._pace: Final = pace
+        self.pipelines: dict[int, Pipeline] = {}
+        self.active: dict[int, Pipeline] = {}
+        """Pipelines that may have something to send."""
+
+    def add(self, call: Call) -> None:
+        """Takes a command. Those of a slot are sent in the order of these calls."""
+        pipeline = self.pipeline(call.slot)
+        pipeline.waiting.push(call)
+        self.active[call.slot] = pipeline
+
+    def pipeline(self, slot: int) -> Pipeline:
+        """The commands of a slot."""
+        pipeline = self.pipelines.get(slot)
+        if pipeline is None:
+            pipeline = self.pipelines[slot] = Pipeline(slot)
+        return pipeline
+
+    def withdraw(self, call: Call) -> Call | None:
+        """Cancels a command that was sent. A no-op takes its number. For a deferred command, returns the
+        command that withdraws it."""
+        if not call.deferred or not call.sends:
+            return None
+        withdraw = Call(CallKind.COMMAND, Type.SESSION, SessionOp.WITHDRAW, pack([call.sequence]), b"")
+        withdraw.slot, withdraw.primitive, withdraw.partition = call.slot, call.primitive, call.partition
+        withdraw.group = self.group
+        withdraw.carry_on = True
+        withdraw.withdraws, call.withdrawal = call, withdraw
+        pipeline = self.pipeline(call.slot)
+        pipeline.waiting.push_front(withdraw)
+        self.active[call.slot] = pipeline
+        return withdraw
+
+    def expects(self, call: Call) -> bool:
+        """Whether an answer to the command still matters."""
+        pipeline = self.pipelines.get(call.slot)
+        held = None if pipeline is None else pipeline.deferred if call.deferred else pipeline.plain
+        return held is not None and held.get(call.sequence) is call
+
+    def rewind_pipeline(self, pipeline: Pipeline) -> None:
+        """Sends a slot's unanswered commands again."""
+        pipeline.forget_requests()
+        pipeline.rewind()
+        if pipeline.is_sendable(self._context.settings.window):
+            self.active[pipeline.slot] = pipeline
+
+    def hold_back(self, slot: int) -> None:
+        """Sends nothing for a slot until its commands are rewound."""
+        self.active.pop(slot, None)
+
+    def refuse_waiting(self, answer: Answer) -> None:
+        """Fails the calls that have no number yet, because the group refuses to register the session."""
+        error = error_of(answer)
+        for pipeline in self.pipelines.values():
+            for call in pipeline.waiting.drain():
+                self._context.finish(call, answer, error)
+        self.active.clear()
+
+    def clock(self, slot: int) -> LeaseClock | None:
+        """The lease that covers a slot now; None if there is none yet."""
+        raise NotImplementedError
+
+    def slot_lease(self, slot: int) -> SlotLease | None:
+        """The lease as it covers a slot; None before the first registration."""
+        lease = self.clock(slot)
+        if lease is None:
+            return None
+        pipeline = self.pipeline(slot)
+        if pipeline.lease is None or pipeline.lease.clock is not lease:
+            pipeline.lease = SlotLease(lease)
+        return pipeline.lease
+
+    def answered(self, now_ms: int, call: Call, answer: Answer) -> None:
+        """Handles an answer of the group."""
+        raise NotImplementedError
+
+    def hand_over(self, slot: int) -> tuple[Pipeline, LeaseClock | None]:
+        """Gives up a slot that has moved. Returns its pipeline, and the lease under which its numbering goes
+        on. Without one, the pipeline has only calls that are to be numbered anew."""
+        raise NotImplementedError
+
+    def _end_numbering(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
+        """Fails the callers of unanswered commands with an unknown outcome. Returns a new pipeline with the
+        others."""
+        for call in (*pipeline.plain.values(), *pipeline.deferred.values()):
+            call.forget_request()
+            self._context.finish(call, None, error())
+        for call in pipeline.waiting:
+            if call.withdraws is not None:
+                self._context.finish(call, None)
+        return pipeline.renew()
