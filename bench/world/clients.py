@@ -41,6 +41,7 @@ class SimClient(Openers):
         and the names of the objects to record."""
         self.number: Final = number
         self.alive = True
+        self.may_lose_leases = True
         self._heap = heap
         self._trace = trace
         self._cluster = cluster
@@ -274,6 +275,8 @@ class SimClient(Openers):
             self._dial(connection, address)
         for lease in output.lost:
             self._trace(self._who, f"judges its lease with g{lease.group} lost, number {lease.number}")
+            if not self.may_lose_leases:
+                raise InvariantViolation(f"client {self.number} lost a lease, although its keepalives arrive")
         if output.lost:
             self._record_losses()
         for call in output.finished:

@@ -352,7 +352,9 @@ def _change(kind: str) -> Kind:
     return Kind(_choice, course, is_usual=False, in_bare=False)
 
 
-CHANGES: Final = ("join", "leave", "lose", "move", "new_group", "merge")
+MOVES: Final = ("move", "new_group", "merge")
+"""Kinds that only move slots. Nothing fails."""
+CHANGES: Final = ("join", "leave", "lose", *MOVES)
 """Kinds that change the cluster itself while it serves: nodes, groups and the owners of slots."""
 UPGRADE: Final = "upgrade"
 """The cluster begins with a former release, and gets today's node by node."""

@@ -16,7 +16,8 @@ from quorate.bench.workloads.workload import Workload
 from quorate.bench.world.clients import SimClient
 from quorate.bench.world.clock import Heap, Seed, Trace
 from quorate.bench.world.cluster import Cluster
-from quorate.bench.world.faults import CHANGES, KINDS, UPGRADE
+from quorate.bench.world.faults import CHANGES, KINDS, MOVES, UPGRADE
+from quorate.bench.world.keeping import Keeper
 from quorate.bench.world.nemesis import QUIET_MS, Nemesis, Plan, draw_plan
 from quorate.bench.world.setting import Setting, make_workload, repeat_command
 from quorate.bench.world.target import Details, Fault
@@ -65,6 +66,8 @@ class World:
         if plan is None:
             plan = self._draw_plan()
         self.nemesis: Final = Nemesis(self.heap, self.cluster, plan)
+        self._is_calm: Final = bool(plan) and all(fault.kind in MOVES for fault in plan)
+        """Whether slots move and nothing fails. All keepalives arrive then, so no client may lose a lease."""
         self.calls_of: Final[Counter[str]] = Counter()
         """By workload, the number of completed calls."""
         self.clients: list[SimClient] = []
@@ -215,6 +218,7 @@ class World:
             listeners=self._listeners, timeout_ms=self._timeout_ms,
             history=None if self._recorder is None else (self._recorder, self._recorded),
         )  # fmt: skip
+        client.may_lose_leases = not self._is_calm
         self.clients.append(client)
         return client
 
@@ -227,6 +231,10 @@ class World:
             random = self.seed.stream(f"caller/{client.number}/{caller}")
             runtime = SimRuntime(self.heap, random, client)
             self._run_task(client, self._call(workload, client, runtime, f"c{client.number}.{caller}"))
+        if self.setting.names:
+            runtime = SimRuntime(self.heap, self.seed.stream(f"keeper/{client.number}"), client)
+            keeper = Keeper(client, runtime, self.setting.names, self._is_calm)
+            self._run_task(client, keeper.run(lambda: self._closing and self._is_changed()))
 
     def _start_early_user(self) -> None:
         """Starts a client that uses a new type. Nodes must refuse it until the cluster has their level."""

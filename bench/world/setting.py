@@ -23,7 +23,7 @@ EVER_KNOWN: Final = frozenset({
 """Workloads that hold with every release. Only they run where nodes begin with a former one."""
 SIZES: Final = {
     "nodes": (1, 9), "groups": (1, 64), "replicas": (1, 9), "clients": (0, 100), "callers": (0, 100),
-    "fault_ms": (0, 3_600_000), "heal_ms": (1, 3_600_000),
+    "names": (0, 20_000), "fault_ms": (0, 3_600_000), "heal_ms": (1, 3_600_000),
 }  # fmt: skip
 """The lowest and highest value of each number."""
 
@@ -39,6 +39,8 @@ class Setting:
     clients: int = 3
     callers: int = 2
     """Of each client. Each caller runs one workload."""
+    names: int = 0
+    """Counters that each client uses besides, while it holds a lock for every twentieth."""
     workloads: tuple[str, ...] = ("counter", "register", "lock")
     fault_ms: int = 8000
     heal_ms: int = 60_000

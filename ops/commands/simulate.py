@@ -62,11 +62,11 @@ Written = Annotated[Format, Parameter(name=["--write", "-w"])]
 async def simulate(
     *, seed: Count | None = None, seeds: Seeds | None = None, replay: Path | None = None,
     nodes: Positive | None = None, groups: Positive | None = None, replicas: Positive | None = None,
-    clients: Count | None = None, callers: Count | None = None, workloads: Names | None = None,
-    faults: Names | None = None, fault_ms: Count | None = None, heal_ms: Positive | None = None,
-    sessions_ms: Numbers | None = None, jobs: Positive = 1, twice: Flag = False, verbose: Flag = False,
-    record: Path | None = None, history: Path | None = None, shrink: Flag = False,
-    write: Written | None = None,
+    clients: Count | None = None, callers: Count | None = None, names: Count | None = None,
+    workloads: Names | None = None, faults: Names | None = None, fault_ms: Count | None = None,
+    heal_ms: Positive | None = None, sessions_ms: Numbers | None = None, jobs: Positive = 1,
+    twice: Flag = False, verbose: Flag = False, record: Path | None = None, history: Path | None = None,
+    shrink: Flag = False, write: Written | None = None,
 ) -> int:  # fmt: skip
     """Run whole clusters in one process, with simulated clocks, networks, disks and faults.
 
@@ -91,6 +91,8 @@ async def simulate(
         Number of clients, each with its own session.
     callers
         Number of concurrent callers for each client.
+    names
+        Number of counters that each client uses besides, while it holds a lock for every twentieth.
     workloads
         What the callers do.
     faults
@@ -119,7 +121,7 @@ async def simulate(
     named = {
         "nodes": nodes, "groups": groups, "replicas": replicas, "clients": clients, "callers": callers,
         "workloads": workloads, "faults": faults, "fault_ms": fault_ms, "heal_ms": heal_ms,
-        "sessions_ms": sessions_ms,
+        "sessions_ms": sessions_ms, "names": names,
     }  # fmt: skip
     given = {name: value for name, value in named.items() if value is not None}
     if sum(one is not None for one in (seed, seeds, replay)) != 1:
