@@ -206,6 +206,9 @@ class ClientPort(Protocol):
         """The partitions that hold ``keys``, each with the indexes of its keys. Returns None if the primitive
         does not exist and ``create`` is False."""
 
+    def clock_seconds(self) -> float:
+        """The time by the clock of the client's leases."""
+
     def lease(self, ref: Reference, *, partition: int = 0) -> Lease:
         """The client's current lease with the group of a partition."""
 

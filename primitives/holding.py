@@ -221,14 +221,14 @@ class Held(Taking):
                     error = None
                 if error is None and self._reason is not None:
                     raise self._reason
+                if error is None and guard.lost:
+                    raise SessionLost(f"the lease under which {self.WHAT} {self._called!r} was held is lost")
             except BaseException as raised:
                 await self._release_after_error(raised)
                 raise
             if error is not None:
                 await self._release_after_error(error)
                 return False
-            if guard.lost:
-                raise SessionLost(f"the lease under which {self.WHAT} {self._called!r} was held is lost")
             await self._release_after_success()
             return kind is not None
         finally:

@@ -63,6 +63,7 @@ class _Entries:
 
 
 _REENTRANT: Final = "the client counts the grants of a reentrant lock: open it without reentrant=True"
+_SEVERAL: Final = "it concerns several locks: give a step for each"
 _Place = tuple[str, str, object]
 """Namespace and name of a lock, and the caller that holds it."""
 _ENTERED: Final[WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] = WeakKeyDictionary()
@@ -241,7 +242,8 @@ class _Guards:
 class HeldLocks(Held):
     """Several locks that this client holds until it releases them together, or loses the lease of one.
 
-    ``async with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once.
+    ``async with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once. If
+    one lock is lost, ``release()`` releases the others and returns False.
 
     Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
     protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
@@ -265,8 +267,18 @@ class HeldLocks(Held):
     def _called(self) -> str:
         return ", ".join(self.tokens)
 
+    async def release(self) -> bool:
+        """If one lock is lost, releases the others.
+
+        :meta private:
+        """
+        if self.lost:
+            not_in_transactions(self._port, _SEVERAL)
+            await together([grant.release for grant in self._grants])
+        return await super().release()
+
     async def _send_release(self) -> Answer:
-        not_in_transactions(self._port, "it concerns several locks: give a step for each")
+        not_in_transactions(self._port, _SEVERAL)
         # Together, so that a cancelled caller has sent all of them.
         answers = await together([grant._send_release for grant in self._grants])
         return next((answer for answer in answers if answer.code != Code.OK), answers[0])

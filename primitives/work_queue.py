@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -116,6 +117,15 @@ def _info(id: bytes, row: bytes) -> TaskInfo:
     return TaskInfo(_number(id), value, rank(order), attempts, STATES[state], session, reason)
 
 
+def _limit_end(limit_ms: int, asked: float, now: float) -> float:
+    """When a time limit ends by the client's clock, if the call was made at ``asked`` and returns ``now``.
+
+    The limit begins with the grant, which a call that has waited cannot date. It allows a tenth of the limit
+    for the answer's way."""
+    limit = limit_ms / 1000
+    return max(asked, now - limit / 10) + limit if limit_ms else math.inf
+
+
 class Task(Held):
     """A task that this worker has until it finishes it or loses its lease.
 
@@ -128,18 +138,23 @@ class Task(Held):
     Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
     its place as if it had not been taken. They return False if the worker does not have the task any more:
     its lease was lost or its time limit is over, and another worker may have the task now.
+    ``remaining()`` counts both the lease and the time limit.
     """
 
     WHAT = "a task of"
 
-    __slots__ = ("_ended", "_is_taken", "_retry_ms", "_verdict", "attempt", "id", "priority", "value")
+    __slots__ = ("_ended", "_is_taken", "_retry_ms", "_until", "_verdict", "attempt", "id", "priority",
+                 "value")  # fmt: skip
 
     def __init__(
-        self, port: ClientPort, ref: Reference, result: bytes, lease: Lease, retry_ms: int | None
+        self, port: ClientPort, ref: Reference, result: bytes, lease: Lease, retry_ms: int | None,
+        until: float = math.inf,
     ) -> None:  # fmt: skip
         id, token, attempt, order = TASK.unpack_from(result)
         super().__init__(port, ref, token, lease)
         self._retry_ms: Final = retry_ms
+        self._until = until
+        """When its time limit ends, by the client's clock."""
         self._verdict: tuple[int, list[Any]] = (Op.RELEASE, [])
         """The command that finishes the task, with its last arguments."""
         self._ended: Callable[[], None] | None = None
@@ -162,6 +177,14 @@ class Task(Held):
         the worker finished or extended it."""
         return LeaseState.LOST if self._is_taken else super().state
 
+    def remaining(self) -> float:
+        """Also counts the time limit.
+
+        :meta private:
+        """
+        left = 0.0 if self._is_taken else self._until - self._port.clock_seconds()
+        return max(0.0, min(super().remaining(), left))
+
     async def complete(self) -> bool:
         """Removes the task from the queue. Returns False if the worker does not have it any more."""
         return await self._finish(Op.COMPLETE)
@@ -176,8 +199,12 @@ class Task(Held):
         have the task any more."""
         if self.state not in (LeaseState.CONNECTED, LeaseState.SUSPENDED):
             return False
-        args = [self.id, self.token, _limit_ms(limit)]
-        return self._had(await self._port.command(self._ref, Op.EXTEND, args))
+        limit_ms = _limit_ms(limit)
+        until = self._port.clock_seconds() + limit_ms / 1000 if limit_ms else math.inf
+        self._until = min(self._until, until)  # A shorter limit may take effect before the answer comes.
+        answer = await self._port.command(self._ref, Op.EXTEND, [self.id, self.token, limit_ms])
+        self._until = until
+        return self._had(answer)
 
     def abandon(self) -> None:
         """Leaves the task as it is until the session ends. Then the attempt counts as lost, not as failed.
@@ -403,8 +430,10 @@ class WorkQueue(WatchedHandle):
         return await self._take(_limit_ms(limit), _retry_ms(retry_in))
 
     async def _take(self, limit_ms: int, retry_ms: int | None) -> Task:
+        asked = self._port.clock_seconds()
         answer = await self._port.command(self._ref, Op.TAKE, [limit_ms], deferred=True)
-        return Task(self._port, self._ref, answer.result, self._port.lease(self._ref), retry_ms)
+        until = _limit_end(limit_ms, asked, self._port.clock_seconds())
+        return Task(self._port, self._ref, answer.result, self._port.lease(self._ref), retry_ms, until)
 
     async def try_take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
@@ -422,11 +451,13 @@ class WorkQueue(WatchedHandle):
         return await self._take_many(min(n, MANY_MAX), _limit_ms(limit), _retry_ms(retry_in), wait=True)
 
     async def _take_many(self, most: int, limit_ms: int, retry_ms: int | None, *, wait: bool) -> list[Task]:
+        asked = self._port.clock_seconds()
         answer = await self._port.command(self._ref, Op.TAKE_MANY, [limit_ms, most, wait], deferred=True)
         if answer.code != Code.OK:
             return []
         lease, series = self._port.lease(self._ref), decode_series(answer.result[len(SEVERAL) :])
-        return [Task(self._port, self._ref, taken, lease, retry_ms) for taken in series if taken is not None]
+        until = _limit_end(limit_ms, asked, self._port.clock_seconds())
+        return [Task(self._port, self._ref, one, lease, retry_ms, until) for one in series if one is not None]
 
     async def complete_many(self, tasks: Iterable[Task]) -> list[bool]:
         """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each

@@ -229,6 +229,9 @@ class SimPort:
             found.setdefault(number, []).append(at)
         return sorted(found.items())
 
+    def clock_seconds(self) -> float:
+        return self._owner.now_ms() / 1000
+
     def lease(self, ref: Reference, *, partition: int = 0) -> SimLease:
         shard_map = self._owner.core.shard_map
         if shard_map is None or ref.primitive is None:

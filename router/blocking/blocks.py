@@ -62,7 +62,7 @@ class Block:
             self.error = error  # For the thread whose block it is.
         finally:
             self._over.set()
-            if self.is_lost:
+            if self.is_lost and not self._connection.is_closed:
                 for callback in self._callbacks:
                     _run_apart(callback)
 

@@ -3303,7 +3303,8 @@ class Together(Openers):
 class HeldLocks(Held):
     """Several locks that this client holds until it releases them together, or loses the lease of one.
 
-    ``with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once.
+    ``with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once. If
+    one lock is lost, ``release()`` releases the others and returns False.
 
     Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
     protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
@@ -3402,6 +3403,7 @@ class Task(Held):
     Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
     its place as if it had not been taken. They return False if the worker does not have the task any more:
     its lease was lost or its time limit is over, and another worker may have the task now.
+    ``remaining()`` counts both the lease and the time limit.
     """
 
     @property

@@ -176,7 +176,7 @@ class _Here(Opening):
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._connection.client, name)
-        if name in ("lease", "watch"):  # They do not wait.
+        if name in ("clock_seconds", "lease", "watch"):  # They do not wait.
             return method
 
         async def wait(*arguments: Any, **options: Any) -> Any:

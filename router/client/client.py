@@ -483,6 +483,13 @@ class Client(Openers):
         answer = await self._driver.outcome(self._core.resolve(self._driver.begin(), ref, create=create))
         return None if answer is None else ref.spread
 
+    def clock_seconds(self) -> float:
+        """The time by the clock of the client's leases.
+
+        :meta private:
+        """
+        return self._driver.clock() / 1000
+
     def lease(self, ref: Reference, *, partition: int = 0) -> HeldLease:
         """The lease that covers a partition, wherever that moves. Raises ``SessionLost`` if there is none.
 
@@ -497,7 +504,7 @@ class Client(Openers):
         lease = self._core.slot_lease(slot)
         if lease is None:
             raise SessionLost("there is no lease with the primitive's group")
-        return HeldLease(lease, self._driver.clock)
+        return HeldLease(lease, self._driver.clock, self._driver.guards)
 
     def _map(self) -> ShardMap:
         shard_map = self._core.shard_map

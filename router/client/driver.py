@@ -32,6 +32,7 @@ from quorate.primitives.errors import (
 )
 from quorate.primitives.records import Answer
 from quorate.router.client.deliveries import DELIVERY
+from quorate.router.client.leases import Guards
 from quorate.router.client.outages import Outages, Tell
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call, CallKind, client_closed
@@ -122,6 +123,7 @@ class ClientDriver(ABC):
         self._unsent = 0
         """Calls that tasks began to wait for since requests were last sent."""
         self.feeds: set[StateFeed] = set()
+        self.guards: Final[Guards] = {}
         self.soon: Soon | None = None
         """Given if the client is served in its own process, by a task that can also do the pump's work. Only
         the driver for trio uses it."""
@@ -357,6 +359,8 @@ class ClientDriver(ABC):
             with anyio.move_on_after(LEAVE_SECONDS, shield=True):
                 with anyio.move_on_after(WITHDRAW_ALL_SECONDS):
                     await self._withdraw_all()
+                for guard in tuple(self.guards):  # Other tasks must not go on as if they held their locks.
+                    guard.lose()
                 while not self.core.end_sessions(self.clock()) and self.core.is_connected:
                     await self._next_poll()
         finally:

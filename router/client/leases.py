@@ -11,14 +11,17 @@ from quorate.router.session.leases import SlotLease
 
 Clock = Callable[[], int]
 """Returns milliseconds of a clock that runs while the computer sleeps."""
+Guards = dict["LeaseGuard", None]
+"""The entered guards of a client, in their order."""
 
 
 class HeldLease:
     """The client's lease for a partition, with the group that owns it. A lost lease stays lost."""
 
-    __slots__ = ("_clock", "_lease")
+    __slots__ = ("_clock", "_guards", "_lease")
 
-    def __init__(self, lease: SlotLease, clock: Clock) -> None:
+    def __init__(self, lease: SlotLease, clock: Clock, guards: Guards) -> None:
+        self._guards: Final = guards
         self._lease: Final = lease
         self._clock: Final = clock
 
@@ -34,7 +37,7 @@ class HeldLease:
     def guard(self, scope: Cancellable) -> LeaseGuard:
         """Returns a context manager that cancels ``scope`` when the lease is lost, and then sets its
         ``lost``."""
-        return LeaseGuard(self._lease, self._clock, scope)
+        return LeaseGuard(self._lease, self._clock, scope, self._guards)
 
     def hold(self) -> None:
         """Keeps the lease alive for one more thing that is held."""
@@ -48,9 +51,10 @@ class HeldLease:
 class LeaseGuard:
     """Cancels a scope when a lease is lost, while it is entered."""
 
-    __slots__ = ("_clock", "_lease", "_scope", "lost")
+    __slots__ = ("_clock", "_guards", "_lease", "_scope", "lost")
 
-    def __init__(self, lease: SlotLease, clock: Clock, scope: Cancellable) -> None:
+    def __init__(self, lease: SlotLease, clock: Clock, scope: Cancellable, guards: Guards) -> None:
+        self._guards: Final = guards
         self._lease: Final = lease
         self._clock: Final = clock
         self._scope: Final = scope
@@ -64,6 +68,7 @@ class LeaseGuard:
     def __enter__(self) -> LeaseGuard:
         """Starts watching. Cancels the scope at once if the lease is already lost."""
         self._lease.watch(self)
+        self._guards[self] = None
         if not self._lease.clock.is_alive(self._clock()):
             self.lose()
         return self
@@ -73,5 +78,6 @@ class LeaseGuard:
     ) -> None:
         """Stops watching. Lets exceptions pass."""
         self._lease.unwatch(self)
+        self._guards.pop(self, None)
         if not self._lease.clock.is_alive(self._clock()):
             self.lost = True

@@ -212,6 +212,21 @@ async def test_another_task_closes_a_client_and_an_embedded_node(url: str, tmp_p
             await (await other.lock("lock").acquire()).release()
 
 
+@both_loops
+async def test_closing_the_client_cancels_the_blocks_of_other_tasks(url: str) -> None:
+    async def hold(client: Client) -> None:
+        with pytest.raises(SessionLost), anyio.fail_after(GUARD_S) as guard:
+            async with client.lock("lock"):
+                entered.set()
+                await anyio.sleep_forever()
+        assert not guard.cancel_called
+
+    entered = anyio.Event()
+    async with anyio.create_task_group() as group, connected(url) as client:
+        group.start_soon(hold, client)
+        await entered.wait()
+
+
 @pytest.mark.parametrize("run", [trio.run, lambda main: asyncio.run(main())], ids=["trio", "asyncio"])
 def test_the_end_of_the_loop_closes_open_generators(
     url: str, run: Callable[[Any], None], caplog: pytest.LogCaptureFixture

@@ -267,6 +267,9 @@ class LocalPort:
             found.setdefault(self._partition(ref, key, None), []).append(at)
         return list(found.items())
 
+    def clock_seconds(self) -> float:
+        return 0.0
+
     def lease(self, ref: Reference, *, partition: int = 0) -> LocalLease:
         return self._lease
 

@@ -11,7 +11,7 @@ from trio.testing import wait_all_tasks_blocked
 from quorate.primitives.errors import SessionLost
 from quorate.primitives.lock import Lock, Locks
 from tests.helpers.local_group import Group
-from tests.helpers.local_port import LocalPort
+from tests.helpers.local_port import LocalLease, LocalPort
 from tests.helpers.waiting import GUARD_S
 
 
@@ -116,3 +116,21 @@ async def test_a_lease_that_is_lost_ends_the_wait_and_the_block(pair: Pair) -> N
 def test_no_name_is_refused(pair: Pair) -> None:
     with pytest.raises(ValueError, match="no lock is named"):
         pair.locks()
+
+
+@pytest.mark.parametrize("in_block", [True, False])
+async def test_the_other_locks_are_released_when_one_is_lost(
+    pair: Pair, monkeypatch: pytest.MonkeyPatch, in_block: bool
+) -> None:
+    leases = {"a": LocalLease(), "b": LocalLease()}  # As if the locks lay in two groups.
+    monkeypatch.setattr(pair.near, "lease", lambda ref: leases[ref.name])
+    held = await pair.locks("a", "b").acquire()
+    leases["a"].lose()
+    if in_block:
+        with pytest.raises(SessionLost):
+            async with held:
+                await trio.sleep_forever()
+    else:
+        assert not await held.release()
+    await pair.assert_free("b")
+    assert leases["b"].holds == 0

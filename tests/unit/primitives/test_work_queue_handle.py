@@ -8,6 +8,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import ConfigMismatch, SessionLost
 from quorate.primitives.work_queue import Task, TaskInfo, Work, WorkQueue, WorkStats
+from tests.helpers.local_port import LocalPort
 from tests.helpers.work_queues import Pair
 
 
@@ -253,3 +254,25 @@ def test_impossible_arguments_are_refused_at_once(pair: Pair, call: object) -> N
     assert callable(call)
     with pytest.raises(ValueError, match=r"at least 1|is above 0|is 0 to"):
         call(pair.queue)
+
+
+async def test_a_task_promises_no_time_beyond_its_limit(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
+    now = [0.0]
+    monkeypatch.setattr(LocalPort, "clock_seconds", lambda _: now[0])
+    await pair.queue.submit_many(["a", "b"])
+    task, (other,) = await pair.queue.take(limit=2), await pair.queue.take_many(1, limit=1)
+    now[0] = 1.5
+    assert (task.remaining(), other.remaining()) == (0.5, 0)
+    assert await task.extend(3)
+    assert task.remaining() == 3
+    assert await task.extend(None)
+    assert task.remaining() == 10  # The lease.
+
+    async def submit_late() -> None:
+        await wait_all_tasks_blocked()
+        now[0] = 100.0
+        await pair.other.submit("late")
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(submit_late)
+        assert (await pair.queue.take(limit=5)).remaining() == 4.5
