@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Iterator, Mapping
 from contextlib import nullcontext
 from functools import partial
@@ -11,11 +12,14 @@ import pytest
 import trio
 
 import quorate
+from quorate.bench.holding.__main__ import change_groups
+from quorate.bench.holding.holders import Holders
 from quorate.ops.common import administer
 from quorate.router.session.settings import SessionSettings
 from quorate.router.slots import slot_of_name
 from quorate.testing import cluster
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.chance import SEED
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 GROUPS = 4
@@ -165,3 +169,13 @@ async def test_a_client_keeps_its_lock_when_a_slot_returns_in_which_its_session_
                 await move(home)
                 assert [await counter.increment() for _ in range(3)] == [2, 3, 4]
                 assert not grant.lost
+
+
+def test_clients_of_all_styles_keep_all_kinds_of_things_while_a_group_comes_and_goes() -> None:
+    with cluster(1, groups=2) as running:
+        holders, dice = Holders(running.url, clients=3, things=24, names=300), random.Random(SEED)
+        with holders.running():
+            for turn in range(2):
+                change_groups(running.url, turn, dice)
+            calls = holders.calls
+            wait_until(lambda: holders.check() or holders.calls > calls + 10)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import random
 import threading
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,12 +11,15 @@ from pathlib import Path
 import pytest
 
 from quorate import blocking
+from quorate.bench.holding.__main__ import change_groups
+from quorate.bench.holding.holders import Holders
 from quorate.bench.nodes.cluster import NAMES
 from quorate.bench.nodes.process import NodeProcess
 from quorate.primitives.errors import QuorateError, UpgradeNeeded
 from quorate.shards.system.state import LEVEL, LEVEL_MIN
 from tests.compat.former import LEVELS
 from tests.compat.test_former_release import use_every_handle
+from tests.helpers.chance import SEED
 from tests.helpers.devprocess import CODE, quorate
 from tests.helpers.nodeprocess import Cluster, a_cluster, refused
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -97,6 +101,26 @@ def test_a_cluster_of_the_last_release_is_upgraded_node_by_node_under_load(
         use_every_handle("read", cluster.url("n2"), last)
         status = cluster.status("--hashes", name="n3")
         assert status["hashes_missing"] == []
+        assert len({(replica["group"], replica["hash"]) for replica in status["hashes"]}) == 3
+
+
+@pytest.mark.long("releases")
+def test_clients_lose_nothing_while_groups_come_and_go_around_an_upgrade(
+    tmp_path: Path, releases: list[Path]
+) -> None:
+    """Slots leave at the former level, and return at the new one."""
+    with a_cluster(tmp_path, groups=2) as cluster:
+        cluster.start(*NAMES, code=releases[-1])
+        cluster.wait_until_ready(*NAMES)
+        holders, dice = Holders(cluster.url(), clients=20, things=1000, names=10_000), random.Random(SEED)
+        with holders.running():
+            change_groups(cluster.url(), 0, dice)
+            for name in NAMES:
+                change(cluster, name, CODE)
+            assert upgrade(cluster) == (0, f"level {LEVEL}\n")
+            for turn in range(1, 6):
+                change_groups(cluster.url(), turn, dice)
+        status = cluster.status("--hashes", name="n3")
         assert len({(replica["group"], replica["hash"]) for replica in status["hashes"]}) == 3
 
 

@@ -12,6 +12,7 @@ from quorate.primitives.host.moves import Moves
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.records import Command, Move, MoveState, decode_slots, encode_slots
+from quorate.router.session.cluster import ClusterUpdates
 from quorate.shards.jobs.outgoing_moves import OutgoingMove, Phase
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import MOVES, SESSIONS
@@ -177,3 +178,12 @@ def _moved_timer_lost(patch: Patch) -> None:
 )  # fmt: skip
 def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
     patch.setattr(Applier, "left_at", lambda self, number: 0)
+
+
+@mutation(
+    "slots-never-join", "A client treats a cluster of level 8 like one without JOIN.",
+    rule="only a fault takes a lock away", suites=("returning",),
+)  # fmt: skip
+def _slots_never_join(patch: Patch) -> None:
+    on_map = ClusterUpdates.on_map
+    patch.setattr(ClusterUpdates, "on_map", lambda self, now_ms, _, blob: on_map(self, now_ms, [], blob))

@@ -115,6 +115,9 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "moving": _world(Setting(
         workloads=("counter", "lock"), faults=("move", "crash", "transfer_storm", "weather"),
     )),
+    "returning": _world(Setting(
+        clients=1, callers=0, names=1500, faults=("new_group", "merge"), fault_ms=6000, sessions_ms=(5000,),
+    )),
     # Primitives.
     "machines-unit": _units(
         "lock_machine", "election_machine", "queue_machine", "map_machine", "map_sessions", "set_primitive",

@@ -11,7 +11,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_listed
 from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.records import Answer, Query, Read, Type, encode_query
+from quorate.primitives.records import Answer, Close, Query, Read, Type, encode_close, encode_query
 from quorate.router.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.system.placement import Placement
 from tests.helpers.by_moves import A, B, Counting, Filling, Locking, Stage
@@ -63,6 +63,22 @@ def test_a_session_that_falls_silent_after_a_move_loses_its_lock_in_the_new_grou
     assert stage.owners(slot) == {B}
     assert holder.is_held()
     stage.run(4000)
+    assert not holder.is_held()
+
+
+def test_keepalives_renew_no_session_that_an_administrator_ended_before_its_slot_moved() -> None:
+    stage = Stage()
+    (slot,) = stage.slots_of(A, 1)
+    holder = Locking(stage, slot, timeout_ms=3000)
+    holder.finish(holder.acquire())
+    assert stage.ask(A, encode_close(Close(holder.id, holder.number))).code == Code.OK
+    stage.move(A, B, [slot])
+    assert holder.is_held()
+    lease = [B, holder.number, slot, stage.state.shard_map.version]
+    asked = encode_control(FrameKind.KEEPALIVE, [1, holder.id, [lease]])[HEADER_BYTES:]
+    for _ in range(8):
+        stage.client_frame(leader_of(stage, B), 7, FrameKind.KEEPALIVE, asked)
+        stage.run(500)
     assert not holder.is_held()
 
 

@@ -1,0 +1,1 @@
+"""Clients that hold things while groups come and go."""
