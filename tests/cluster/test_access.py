@@ -134,6 +134,12 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
     secured.run("user", "set", "dora", "watcher")
     secured.run("token", "create", "dora", "--file", str(secured.folder / "dora"))
 
+    async def sees_the_waiter(user: str) -> bool:
+        arguments = partial(secured.run, "status", "-w", "json", user=user)
+        status = json.loads(await trio.to_thread.run_sync(arguments))
+        assert isinstance(status["health"], list)
+        return any(one["name"] == "shop-l" for one in status["waiting"])
+
     async def main() -> None:
         with trio.fail_after(GUARD_S):
             async with (
@@ -143,11 +149,10 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
                 nursery.start_soon(carol.lock("shop-l").acquire)
                 while await alice.lock("shop-l").waiting() == 0:
                     await trio.sleep(0.01)
-                for user, sees in (("root", True), ("dora", False)):
-                    arguments = partial(secured.run, "status", "-w", "json", user=user)
-                    status = json.loads(await trio.to_thread.run_sync(arguments))
-                    assert isinstance(status["health"], list)
-                    assert any(one["name"] == "shop-l" for one in status["waiting"]) == sees
+                # A status leaves out the waiters of a group that answers late, or has just got a new leader.
+                while not await sees_the_waiter("root"):
+                    await trio.sleep(0.01)
+                assert not await sees_the_waiter("dora")
                 async with secured.client("dora") as dora:
                     with pytest.raises(PermissionDenied, match="contended needs the right admin"):
                         await dora.admin("contended", 1)

@@ -170,10 +170,9 @@ def test_a_terminal_tells_who_holds_a_lock_and_who_waits_for_it(run: Run, node: 
         assert [row["state"] for row in rows] == ["holds", "waits"]
         assert {row["host"] for row in rows} == {"127.0.0.1"}
         assert re.search(r"^groups, as \w+ sees them:$", run("status")[1], re.MULTILINE)
-        for shown in (
-            json.loads(run("status", "-w", "json")[1]),
-            json.loads(run("top", "--count", "1", "-w", "jsonl")[1]),
-        ):
+        for words in (("status", "-w", "json"), ("top", "--count", "1", "-w", "jsonl")):
+            while not (shown := json.loads(run(*words)[1])).get("waiting"):  # Late answers are left out.
+                assert time.monotonic() < deadline
             assert {reason["weight"] for reason in shown["health"]} <= {"info", "warning"}
             (one,) = shown["waiting"]
             assert (one["type"], one["name"]) == ("lock", "wanted")
