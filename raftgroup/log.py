@@ -9,6 +9,8 @@ from quorate.raftgroup.types import Entry, Index, InvariantViolation, LogReader,
 
 ENTRY_BYTES: Final = 64
 """What an entry counts for besides its data, wherever bytes are limited."""
+_OBJECT_BYTES: Final = 100
+"""The memory of an entry's objects, besides twice ``ENTRY_BYTES``."""
 
 
 class Log:
@@ -114,24 +116,29 @@ class Log:
     def take_unwritten(self) -> Sequence[Entry]:
         """Returns the entries to write."""
         if self._tail_bytes > self._tail_bytes_max:
-            self._trim()
+            # To half of the limit, so that each entry is moved a limited number of times.
+            self.trim(self._tail_bytes_max >> 1, self.last)
         if self.unwritten > self.last:
             return ()
         entries = self._tail[self.unwritten - self.offset :]
         self.unwritten = Index(self.last + 1)
         return entries
 
-    def _trim(self) -> None:
-        """Drops the oldest stored entries from memory, down to half of the limit, so that each entry is moved
-        a limited number of times.
+    @property
+    def memory_bytes(self) -> int:
+        """The approximate memory of the tail. An entry has its data twice, since it keeps its record."""
+        return 2 * self._tail_bytes + _OBJECT_BYTES * len(self._tail)
+
+    def trim(self, goal: int, until: Index) -> None:
+        """Drops the oldest stored entries from memory, down to ``goal`` bytes, but none after ``until``.
 
         One look at the store is enough: logs with the same entry, by index and term, are equal up to it
         (thesis, section 3.5), and the store's content was this log at some time. Entries that the store has
         cut away were committed.
         """
-        tail, goal = self._tail, self._tail_bytes_max >> 1
+        tail = self._tail
         drop, size = 0, self._tail_bytes
-        droppable = self.unwritten - self.offset
+        droppable = min(self.unwritten, until + 1) - self.offset
         while drop < droppable and size > goal:
             size -= len(tail[drop].data) + ENTRY_BYTES
             drop += 1

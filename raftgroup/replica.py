@@ -348,6 +348,15 @@ class Replica:
             default=s.log.last,
         ))  # fmt: skip
 
+    @property
+    def log_memory_bytes(self) -> int:
+        """The approximate memory of the entries that the replica keeps."""
+        return self._state.log.memory_bytes
+
+    def trim_log_memory(self, goal: int) -> None:
+        """Drops applied entries from memory, down to ``goal`` bytes of entries. The store has them."""
+        self._state.log.trim(goal, self.applied)
+
     def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
         """On a leader: whether the member receives entries, and lacks at most this many."""
         s = self._state

@@ -33,11 +33,12 @@ class Nodes(Cluster):
     """A cluster that is measured; see :class:`quorate.bench.runs.subjects.Cluster`."""
 
     def __init__(
-        self, data: Path, port: int, groups: int, count: int, leaders: Leaders, memory_bytes: int | None
-    ) -> None:
-        """``leaders``: as for ``quorate serve``. ``memory_bytes``: the limit for each node."""
+        self, data: Path, port: int, groups: int, count: int, leaders: Leaders, memory_bytes: int | None,
+        flags: Sequence[str] = (),
+    ) -> None:  # fmt: skip
+        """``leaders`` and ``flags``: as for ``quorate serve``. ``memory_bytes``: the limit for each node."""
         super().__init__(data, port, groups, count)
-        self._leaders: Final = leaders
+        self._flags: Final = ["--leaders", leaders, *flags]
         self._limits: Final[dict[str, MemoryLimit]] = {}
         if memory_bytes is not None:
             self._limits.update({name: MemoryLimit(f"quorate-{name}", memory_bytes) for name in self.names})
@@ -79,7 +80,7 @@ class Nodes(Cluster):
     def serve(self, *names: str) -> float:
         """Starts nodes. Returns the seconds until all of them serve. Raises RuntimeError."""
         began = time.monotonic()
-        self.start(*names, more=["--leaders", self._leaders])
+        self.start(*names, more=self._flags)
         for name in names:
             if name in self._limits:
                 self._limits[name].add(self.pid(name))
@@ -118,11 +119,11 @@ class Nodes(Cluster):
 @contextmanager
 def nodes(
     port: int | None, groups: int, count: int = len(NAMES), parent: Path | None = None,
-    leaders: Leaders = "spread", memory_bytes: int | None = None,
+    leaders: Leaders = "spread", memory_bytes: int | None = None, flags: Sequence[str] = (),
 ) -> Iterator[Nodes]:  # fmt: skip
     """Running nodes, with their data in a new directory. ``port``: of the first node; None for a free one."""
     with a_directory(parent) as data:
-        found = Nodes(data, port or free_node_port(count), groups, count, leaders, memory_bytes)
+        found = Nodes(data, port or free_node_port(count), groups, count, leaders, memory_bytes, flags)
         try:
             found.serve(*found.names)
             yield found

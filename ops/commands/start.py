@@ -39,6 +39,7 @@ async def serve(
     backup: Annotated[str | None, Parameter(metavar="PLAN")] = None,
     audit: Annotated[str | None, Parameter(metavar="FILE")] = None,
     clients_per_address: Whole | None = None, clients_per_user: Whole | None = None,
+    cache_mib: Whole | None = None,
     config: Path | None = None, slow_ms: Whole | None = None, tracing: Flag | None = None,
     log_level: logs.Level | None = None,
     until_eof: Flag = False,
@@ -109,6 +110,8 @@ async def serve(
         Client connections from one address at a time. Default: nine tenths of all that the node takes.
     clients_per_user
         The same for the connections with a certificate of one user.
+    cache_mib
+        Memory for the node's caches in MiB, for all groups together. Default: 96.
     config
         TOML file with the names of these options as keys; options on the command line win.
     slow_ms
@@ -130,7 +133,7 @@ async def serve(
         tracing=tracing, log_level=log_level,
         tls_cert=tls_cert, tls_key=tls_key, tls_ca=tls_ca, backup=backup,
         audit=audit, clients_per_address=clients_per_address, clients_per_user=clients_per_user,
-        allow_token_only=allow_token_only,
+        allow_token_only=allow_token_only, cache_mib=cache_mib,
     )  # fmt: skip
     try:
         file = None if config is None else read_file(config, with_data=data is None)

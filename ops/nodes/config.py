@@ -34,6 +34,8 @@ GROUPS_MAX: Final = SLOTS
 """Each group needs a slot."""
 REPLICAS_DEFAULT: Final = 3
 SLOW_MS: Final = EngineSettings().slow_ms
+CACHE_MIB_DEFAULT: Final = 96
+CACHE_MIB_MAX: Final = 1 << 20
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 
 
@@ -87,6 +89,7 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     clients_per_address: int | None = None
     clients_per_user: int | None = None
     audit: str | None = None
+    cache_mib: int | None = None
     slow_ms: int | None = None
     tracing: bool | None = None
     log_level: Level | None = None
@@ -138,6 +141,8 @@ class Settings:
     """Whether the node exports spans of the calls that clients trace."""
     accepts_tokens: bool = False
     """With TLS: whether clients may show a token instead of a certificate."""
+    cache_mib: int = CACHE_MIB_DEFAULT
+    """Memory for the caches of all groups and of the store together."""
 
 
 def merge(flags: Options, file: Options | None) -> Options:
@@ -201,6 +206,7 @@ def settings(options: Options) -> Settings:
         _at_least_one(options.clients_per_user, "clients-per-user"),
         None if options.audit is None else Path(options.audit).expanduser(), bool(options.tracing),
         bool(options.allow_token_only),
+        _within(options.cache_mib, CACHE_MIB_DEFAULT, CACHE_MIB_MAX, "cache-mib"),
     )
 
 

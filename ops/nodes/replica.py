@@ -78,6 +78,8 @@ class ReplicaConfig:
     """Client connections from one address at a time. Default: nine tenths of all that the node takes."""
     clients_per_user: int | None = None
     """The same for the connections with a certificate of one user."""
+    cache_mib: int | None = None
+    """Memory for the node's caches in MiB, for all groups together. Default: 96."""
     slow_ms: int | None = None
     """Calls that take this many milliseconds are logged: 500 by default; 0: none."""
     tracing: bool = False
@@ -198,7 +200,7 @@ def _options(config: ReplicaConfig) -> Options:
         tls_cert=_path(tls.cert), tls_key=_path(tls.key), tls_ca=_path(tls.ca),
         audit=_path(config.audit), clients_per_address=config.clients_per_address,
         clients_per_user=config.clients_per_user, allow_token_only=config.allow_token_only,
-        tracing=config.tracing,
+        tracing=config.tracing, cache_mib=config.cache_mib,
     )  # fmt: skip
 
 

@@ -26,6 +26,8 @@ _READ_BYTES = 4096
 
 def node_config(settings: Settings) -> NodeConfig:
     """Converts ``settings`` for the node."""
+    cache_bytes = settings.cache_mib << 20
+    sixth = cache_bytes // 6
     return NodeConfig(
         name=settings.name, data=settings.data, listen=settings.listen, peer=settings.peer,
         admin=settings.admin, health=settings.health, etcd=settings.etcd, advertise=settings.advertise,
@@ -34,8 +36,10 @@ def node_config(settings: Settings) -> NodeConfig:
         replicas=settings.replicas, together=settings.leaders == "together", tls=settings.tls,
         allows_plaintext=settings.allows_plaintext, clients_per_address=settings.clients_per_address,
         clients_per_user=settings.clients_per_user, audit=settings.audit, tracing=settings.tracing,
-        accepts_tokens=settings.accepts_tokens,
-        engine=EngineSettings(slow_ms=settings.slow_ms),
+        accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth,
+        engine=EngineSettings(
+            slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth
+        ),
     )  # fmt: skip
 
 

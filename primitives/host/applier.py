@@ -37,7 +37,7 @@ from quorate.primitives.host.levels import LEVEL_OF_HOLDS, LEVEL_OF_SUCCESSION, 
 from quorate.primitives.host.moves import FROZEN, Moves
 from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS, Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import DueTimer, Frozen, Slots
-from quorate.primitives.host.tables import Rows, Sink, Tables
+from quorate.primitives.host.tables import CacheBudget, Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
@@ -97,6 +97,7 @@ class ApplierLimits:
     rows_a_command_max: int = ROWS_A_COMMAND_MAX
     history: HistoryLimits = HISTORY_LIMITS
     cache_bytes_max: int = 4 << 20
+    """For a group that has no share of a node's budget."""
 
 
 class Applied(NamedTuple):
@@ -135,17 +136,21 @@ class Applier:
 
     ``rows`` are the rows flushed before. A new group has none; call :meth:`initialize` for it. ``machines``
     are the known state machines by the number of their type. ``levels``: what the node knows of the cluster's
-    level.
+    level. ``budget``: the memory for caches that the group shares with others.
     """
 
     def __init__(
         self, group: GroupId, rows: Rows, machines: Mapping[int, Machine], *,
         limits: ApplierLimits = ApplierLimits(), levels: Levels | None = None,
+        budget: CacheBudget | None = None,
     ) -> None:  # fmt: skip
         self.group: Final = group
         self._tables: Final = Tables(
-            rows, rows_a_command_max=limits.rows_a_command_max, cache_bytes_max=limits.cache_bytes_max
-        )
+            rows, rows_a_command_max=limits.rows_a_command_max, cache_bytes_max=limits.cache_bytes_max,
+            budget=budget,
+        )  # fmt: skip
+        self._alone_bytes_max: Final = limits.cache_bytes_max if budget is None else None
+        """The limit of a cache that no node trims."""
         meta = rows.get(host_prefix(GROUP_SLOT, HostTable.META))
         revision, log_time_ms, timers_made, version = _META.unpack_from(meta or _NEW_META)
         level: int = 0 if meta is None or len(meta) == _META.size else meta[_META.size]
@@ -476,8 +481,35 @@ class Applier:
         self._tables.flush(sink)
         if moves is not None:
             moves.flushed()
-        if self._instances.forget():
+        if self._alone_bytes_max is not None and self.cache_bytes > self._alone_bytes_max:
+            self.trim_cache()
+
+    # -- the cache -----------------------------------------------------------------------------------------
+
+    @property
+    def cache_bytes(self) -> int:
+        """The approximate size of the cached rows and objects."""
+        return self._tables.row_bytes + self._tables.object_bytes
+
+    @property
+    def trimmable_bytes(self) -> int:
+        """What :meth:`trim_cache` frees after a flush."""
+        return self.cache_bytes if self._has_mostly_objects else self._tables.row_bytes
+
+    @property
+    def _has_mostly_objects(self) -> bool:
+        return self._tables.object_bytes * 2 > self._tables.row_bytes
+
+    def trim_cache(self) -> None:
+        """Drops the cached rows. Drops the objects of primitives as well, if everything is flushed and they
+        are over a third of the cache. Otherwise they stay, since tables know where scans can skip removed
+        rows. The store must have the flushed rows before the next read."""
+        drops_objects = self._has_mostly_objects and self._tables.is_clean and self._histories.is_clean
+        self._tables.forget_rows()
+        if drops_objects:
+            self._instances.forget()
             self._histories.forget()
+            self._tables.forget()
 
     # -- records -------------------------------------------------------------------------------------------
 

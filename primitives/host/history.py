@@ -61,6 +61,8 @@ _REPLACED: Final = 16
 """The values that the events of a revision replaced can go. The revision follows in the payload, or the id of
 the last event that was looked at."""
 _NO_EVENT_ID: Final = bytes(_EVENT_ID_BYTES)
+_HISTORY_BYTES: Final = 140
+"""The memory of a :class:`History`, without its table."""
 
 
 class HistoryLimits(NamedTuple):
@@ -174,6 +176,7 @@ class Histories:
             prefix = history_prefix(*key)
             meta = self._tables.read_row(prefix)
             history = self._kept[target] = History(self._tables.host_table(prefix), target, meta)
+            self._tables.count_object(_HISTORY_BYTES)
         return history
 
     def commit(self, emitted: list[Emitted], timers: Timers, log_time_ms: int) -> None:
@@ -333,6 +336,11 @@ class Histories:
                 sink.put(history.table.prefix, history.meta())
             history.dirty = False
         self._dirty.clear()
+
+    @property
+    def is_clean(self) -> bool:
+        """Whether all totals are flushed."""
+        return not self._dirty
 
     def forget_slots(self, slots: Container[int]) -> None:
         """Drops those of these slots from memory. Call it after a flush, and drop all references to them."""

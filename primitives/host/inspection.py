@@ -35,11 +35,6 @@ class Inspection:
         """Returns the number of live sessions."""
         return len(self._sessions.alive)
 
-    @property
-    def cache_bytes(self) -> int:
-        """Returns the approximate size of the row cache."""
-        return self._tables.cache_bytes
-
     def sessions_of(self, session_id: bytes) -> list[int]:
         """Returns the numbers of the live sessions with that id: more than one if some came with slots from
         other groups."""

@@ -14,7 +14,10 @@ from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
 from quorate.primitives.machine import Machine
 from quorate.primitives.records import Type
 
-INSTANCES_KEPT_MAX: Final = 65_536
+_INSTANCE_BYTES: Final = 460
+"""The memory of an instance with its key, without its tables and its configuration."""
+_SLOT_ENTRY_BYTES: Final = 60
+"""The memory of the key under which a table of a slot is kept."""
 
 
 class Instance:
@@ -77,7 +80,7 @@ class Instance:
 
 
 class Instances:
-    """The instances of a group. Each has a row in its slot, and a limited number is in memory."""
+    """The instances of a group. Each has a row in its slot, and those used lately are in memory."""
 
     __slots__ = ("_found", "_last", "_machines", "_moved", "_slots", "_tables", "has_compared")
 
@@ -100,6 +103,7 @@ class Instances:
         if found is None:
             found = self._tables.host_table(host_prefix(slot, table))
             self._slots[slot, table] = found
+            self._tables.count_object(_SLOT_ENTRY_BYTES)
         return found
 
     def machine(self, type: int) -> Machine | None:
@@ -120,6 +124,7 @@ class Instances:
             if instance is None:
                 return None
             self._found[key] = instance
+            self._tables.count_object(_INSTANCE_BYTES + len(instance.config))
         self._last = instance
         return instance
 
@@ -173,14 +178,11 @@ class Instances:
             del self._slots[at]
         self._last = None
 
-    def forget(self) -> bool:
-        """Drops all instances from memory if there are too many, and returns whether it did. Call it after a
-        flush."""
-        if len(self._found) > INSTANCES_KEPT_MAX or self._tables.forget():
-            self._found.clear()
-            self._last = None
-            return True
-        return False
+    def forget(self) -> None:
+        """Drops all instances and the tables of slots from memory. Call it after a flush."""
+        self._found.clear()
+        self._slots.clear()
+        self._last = None
 
 
 def instance_key(slot: int, primitive: PrimitiveId, partition: int) -> bytes:

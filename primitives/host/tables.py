@@ -4,7 +4,8 @@ Writes go into the table's overlay, and :meth:`Tables.flush` passes them on. A r
 then into a bounded cache of clean rows, then into the store. :meth:`Tables.begin` sets a savepoint before
 each command, and :meth:`Tables.rollback` returns to it.
 
-Whether a row is flushed or not makes no difference to a state machine.
+Whether a row is flushed or cached makes no difference to a state machine. :class:`Tables` also counts the
+memory of everything that a group caches: clean rows, and the objects of tables, instances and histories.
 """
 
 from __future__ import annotations
@@ -28,7 +29,16 @@ HOST_WRITES_A_ROW: Final = 8
 """A command may write this many of the host's rows (timers, holds) for each row of its own."""
 SCANS_A_ROW: Final = 4
 """A command may scan this many rows for each row that it may write."""
-TABLES_KEPT_MAX: Final = 65_536
+
+# What cached objects take in CPython, with their entries in dicts. A test compares these with tracemalloc.
+_TABLE_BYTES: Final = 420
+_GENERATION_BYTES: Final = 200
+"""A table's dict of clean rows."""
+_CLEAN_ROW_BYTES: Final = 20
+"""What a clean row takes besides ``ROW_OVERHEAD_BYTES``."""
+_GAP_BYTES: Final = 150
+_ROWS_DIVISOR: Final = 8
+"""The clean rows of one group may take this part of a shared budget (1/8). More would take long to drop."""
 
 _UNBOUNDED: Final = 1 << 62
 
@@ -74,20 +84,34 @@ class Undoable(Protocol):
         """Undoes a change noted in :attr:`Tables.undo`."""
 
 
+class CacheBudget:
+    """The memory for the caches of several groups. Its owner trims them; see ``shards/engine/caches.py``."""
+
+    __slots__ = ("bytes", "bytes_max")
+
+    def __init__(self, bytes_max: int) -> None:
+        self.bytes_max: Final = bytes_max
+        self.bytes = 0
+        """What they take. A group that is closed counts until the owner adds them up again."""
+
+
 class Tables:
     """All tables of a group, with their savepoint and cache.
 
-    ``cache_bytes_max`` limits the clean rows in memory. They are in two generations, and the older one is
-    dropped as a whole.
+    ``cache_bytes_max`` limits the clean rows in memory; a large ``budget`` raises that limit. They are in two
+    generations, and the older one is dropped as a whole.
     """
 
-    __slots__ = ("_cache_bytes_max", "_caching", "_dirty", "_host_left", "_host_max", "_rows", "_rows_left",
-                 "_rows_max", "_saved_bytes", "_scans_left", "_scans_max", "_tables", "_young_bytes", "bytes",
-                 "failure", "undo")  # fmt: skip
+    __slots__ = ("_budget", "_cache_bytes_max", "_caching", "_dirty", "_host_left", "_host_max", "_old_bytes",
+                 "_rows", "_rows_left", "_rows_max", "_saved_bytes", "_scans_left", "_scans_max", "_tables",
+                 "_young_bytes", "bytes", "failure", "object_bytes", "undo")  # fmt: skip
 
-    def __init__(self, rows: Rows, *, rows_a_command_max: int, cache_bytes_max: int) -> None:
+    def __init__(
+        self, rows: Rows, *, rows_a_command_max: int, cache_bytes_max: int, budget: CacheBudget | None = None
+    ) -> None:
         self._rows: Final = rows
-        self._cache_bytes_max: Final = cache_bytes_max
+        self._budget: Final = budget or CacheBudget(cache_bytes_max)
+        self._cache_bytes_max: Final = max(cache_bytes_max, self._budget.bytes_max // _ROWS_DIVISOR)
         self._rows_max: Final = rows_a_command_max
         self._host_max: Final = HOST_WRITES_A_ROW * rows_a_command_max
         self._scans_max: Final = SCANS_A_ROW * rows_a_command_max
@@ -98,7 +122,9 @@ class Tables:
         self._scans_left = self._scans_max
         self._caching: dict[bytes, BufferedTable] = {}
         """By prefix: the tables with clean rows."""
-        self._young_bytes = 0
+        self._young_bytes = self._old_bytes = 0
+        self.object_bytes = 0
+        """The size of the objects that were made since :meth:`forget`."""
         self._tables: dict[bytes, BufferedTable] = {}
         self._dirty: dict[bytes, BufferedTable] = {}
         self._saved_bytes = 0
@@ -114,6 +140,7 @@ class Tables:
         table = self._tables.get(prefix)
         if table is None:
             table = self._tables[prefix] = BufferedTable(self, prefix, is_host=False)
+            self.count_object(_TABLE_BYTES)
         return table
 
     def numbers(self, target: bytes, first: int, start: bytes) -> list[int]:
@@ -135,7 +162,13 @@ class Tables:
 
     def host_table(self, prefix: bytes) -> BufferedTable:
         """Creates a table of the host. Call it once for each prefix, and keep the table."""
+        self.count_object(_TABLE_BYTES)
         return BufferedTable(self, prefix, is_host=True)
+
+    def count_object(self, size: int) -> None:
+        """Counts an object that stays in memory until :meth:`forget`."""
+        self.object_bytes += size
+        self._budget.bytes += size
 
     def begin(self) -> None:
         """Sets the savepoint."""
@@ -177,9 +210,9 @@ class Tables:
         self.bytes = self._saved_bytes
 
     @property
-    def cache_bytes(self) -> int:
-        """The approximate size of the clean rows in memory, without the older generation."""
-        return self._young_bytes
+    def row_bytes(self) -> int:
+        """The approximate size of the clean rows in memory. Replaced keys and values still count."""
+        return self._young_bytes + self._old_bytes
 
     def take(self, is_host: bool) -> None:
         """Counts a row that the current command writes. Raises :class:`machine.RowsExceeded` at the limit."""
@@ -235,8 +268,10 @@ class Tables:
 
     def _remembered(self, size: int) -> None:
         self._young_bytes += size
+        self._budget.bytes += size
         if self._young_bytes * 2 > self._cache_bytes_max:
-            self._young_bytes = 0
+            self._budget.bytes -= self._old_bytes
+            self._old_bytes, self._young_bytes = self._young_bytes, 0
             self._caching = {at: kept for at, kept in self._caching.items() if kept.age()}
 
     def stored(self, start: bytes, end: bytes | None, reverse: bool) -> Iterator[tuple[bytes, bytes]]:
@@ -250,13 +285,14 @@ class Tables:
     def flush(self, sink: Sink) -> None:
         """Passes all overlays to ``sink``. Later reads go to the store, which must have the rows before the
         next command or query."""
+        size = self.bytes
         for prefix, table in self._dirty.items():
             if table.has_swept:
                 table.drop_swept(sink)
             sink.write(prefix, table.overlay)
-            table.clean()
+            size += table.clean()
         self._caching.update(self._dirty)
-        self._remembered(self.bytes)
+        self._remembered(size)
         self._dirty.clear()
         self.undo.clear()
         self.bytes = self._saved_bytes = 0
@@ -272,17 +308,20 @@ class Tables:
             for prefix in [prefix for prefix in kept if prefix[0] << 8 | prefix[1] in slots]:
                 del kept[prefix]
 
-    def forget(self) -> bool:
-        """Drops the state machines' tables if there are too many, and returns whether it did. Call it after a
-        flush, and drop all references to them."""
-        if len(self._tables) <= TABLES_KEPT_MAX or self._dirty:
-            return False
-        self._tables.clear()
+    def forget_rows(self) -> None:
+        """Drops the clean rows."""
         for table in self._caching.values():
             table.forget()
         self._caching.clear()
-        self._young_bytes = 0
-        return True
+        self._budget.bytes -= self.row_bytes
+        self._young_bytes = self._old_bytes = 0
+
+    def forget(self) -> None:
+        """Drops the state machines' tables. Call it after a flush, and drop all references to them and to all
+        other objects that were counted."""
+        self._tables.clear()
+        self._budget.bytes -= self.object_bytes
+        self.object_bytes = 0
 
     def close(self) -> None:
         """Forgets all tables, which refer to this object."""
@@ -303,7 +342,7 @@ class BufferedTable(machine.Table):
     """Ordered rows, bytes to bytes, under one prefix."""
 
     __slots__ = (
-        "_gap", "_gap_below", "_index", "_old", "_swept", "_tables", "_version", "_young",
+        "_gap", "_gap_below", "_gap_bytes", "_index", "_old", "_swept", "_tables", "_version", "_young",
         "is_host", "overlay", "prefix",
     )  # fmt: skip
 
@@ -327,6 +366,8 @@ class BufferedTable(machine.Table):
         over the rows that all earlier ones removed."""
         self._gap_below = (b"", b"")
         """The same for reversed scans, which start below the same key each time."""
+        self._gap_bytes = 0
+        """What is counted for these two."""
 
     def get(self, key: bytes) -> bytes | None:
         """The row's value, or None."""
@@ -342,8 +383,10 @@ class BufferedTable(machine.Table):
         value = self._old.get(key, _ABSENT)
         if value is _ABSENT:
             value = self._tables.read_row(self.prefix + key)
+        size = len(key) + len(value or b"") + ROW_OVERHEAD_BYTES + _CLEAN_ROW_BYTES
+        if not self._young:
+            size += _GENERATION_BYTES
         self._young[key] = value
-        size = len(key) + len(value or b"") + ROW_OVERHEAD_BYTES
         self._tables.mark_caching(self.prefix, self, size)
         return value
 
@@ -441,8 +484,10 @@ class BufferedTable(machine.Table):
         if self._index is not None:
             self._index.remove(key)
 
-    def clean(self) -> None:
-        """Moves the overlay to the clean rows after a flush. The sink keeps the old overlay."""
+    def clean(self) -> int:
+        """Moves the overlay to the clean rows after a flush. The sink keeps the old overlay. Returns how
+        much more memory the rows take there than was counted for the overlay."""
+        before = len(self._young)
         first, last = self._gap
         if first < last:
             within = [key for key, row in self.overlay.items() if row is not None and first <= key < last]
@@ -452,14 +497,20 @@ class BufferedTable(machine.Table):
             within = [key for key, row in self.overlay.items() if row is not None and first <= key < last]
             self._gap_below = (max(within) + b"\x00" if within else first, last)
         self._young.update(self.overlay)
+        added = len(self._young) - before
+        size = added * _CLEAN_ROW_BYTES - (len(self.overlay) - added) * ROW_OVERHEAD_BYTES
         self.overlay = {}
         self._index = None
         self._version += 1
+        return size if before else size + _GENERATION_BYTES
 
     def age(self) -> bool:
         """Drops the older generation of clean rows. Returns whether any are left."""
+        if not self._young:
+            self._old = _NO_ROWS
+            return False
         self._old, self._young = self._young, {}
-        return bool(self._old)
+        return True
 
     def forget(self) -> None:
         """Drops the clean rows."""
@@ -518,7 +569,14 @@ class BufferedTable(machine.Table):
         elif end is not None:
             last = max(last, end)
         self._gap = (first, last)
+        self._count_gap(len(first) + len(last))
         return row, stored
+
+    def _count_gap(self, key_bytes: int) -> None:
+        more = _GAP_BYTES + key_bytes - self._gap_bytes
+        if more > 0:
+            self._gap_bytes += more
+            self._tables.count_object(more)
 
     def _first_below(self, start: bytes, end: bytes | None) -> _Rest:
         """The store's first row of a reversed scan, and an iterator over the others. Notes the gap above
@@ -533,6 +591,7 @@ class BufferedTable(machine.Table):
         row = next(stored, None)
         first = min(first, start) if row is None else row[0][len(self.prefix) :] + b"\x00"
         self._gap_below = (first, last)
+        self._count_gap(len(first) + len(last))
         return row, stored
 
     def appended(self, after: bytes) -> Iterator[tuple[bytes, bytes]]:

@@ -275,7 +275,7 @@ class AccessControl:
             return _WAITS
         right = guard.right_for(subject)
         if right:
-            guard.rights[id] = right
+            guard.remember(id, right)
         return right
 
     def _primitive(

@@ -13,6 +13,8 @@ COMMAND_OPERATION: Final = 60
 QUERY_TYPE: Final = 19
 QUERY_OPERATION: Final = 20
 """Where records have the primitive's type and the operation, see ``records.py``. Its id is before them."""
+RIGHTS_KEPT_MAX: Final = 4096
+"""Primitives for which a connection keeps its right; as many as a client keeps names."""
 
 
 class Subject(NamedTuple):
@@ -41,9 +43,15 @@ class Guard:
         """Whether it may do everything: nothing is checked."""
         self.grants: tuple[Grant, ...] = ()
         self.rights: Final[dict[bytes, int]] = {}
-        """The right for each primitive that it has used, by id."""
+        """The right for each primitive that it has used lately, by id."""
         self.leases: Final[dict[tuple[int, bytes], None]] = {}
         """The group and id of each session that it keeps alive and whose holds were looked at."""
+
+    def remember(self, id: bytes, right: int) -> None:
+        """Keeps the right for a primitive, so that later requests pass quickly."""
+        if len(self.rights) >= RIGHTS_KEPT_MAX:
+            self.rights.clear()
+        self.rights[id] = right
 
     def allow(self, grants: tuple[Grant, ...], *, is_free: bool) -> bool:
         """Replaces the rights. Returns whether the connection has lost any."""

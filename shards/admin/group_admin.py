@@ -171,5 +171,5 @@ def describe_replica(driver: GroupDriver) -> dict[str, Any]:
         "log_time_ms": applier.log_time_ms, "replicas": replicas,
         "needs_snapshot": list(status.snapshot_needed), "sessions": inspection.session_count,
         "primitives": names, "more_primitives": more, "overlay_bytes": applier.overlay_bytes,
-        "cache_bytes": inspection.cache_bytes,
+        "cache_bytes": applier.cache_bytes,
     }  # fmt: skip

@@ -9,4 +9,5 @@
 - ``resting.py``, ``ticks.py``: groups that have nothing to do, and a node that sleeps
 - ``elections.py``, ``greetings.py``, ``turns.py``: many groups that need a leader at once, or greet a node
 - ``flushes.py``: writes the state of groups to the store
+- ``caches.py``: keeps the caches of all groups within one limit
 """

@@ -29,6 +29,7 @@ from quorate.shards.admin.observing import Observation
 from quorate.shards.admin.status import Status
 from quorate.shards.admin.under_way import UnderWay
 from quorate.shards.balancing.balancer import Balancer
+from quorate.shards.engine.caches import Caches
 from quorate.shards.engine.dispatch import Dispatch
 from quorate.shards.engine.elections import Elections
 from quorate.shards.engine.flushes import Flushes
@@ -135,6 +136,9 @@ class Engine:
         self.snapshots: Final = Snapshots(here, boot_id, up, out, settings, store, self.writer, self._reopen)
         self._flushes: Final = Flushes(
             node, groups, up, self.snapshots.awaited, settings, self.writer, now_ms
+        )
+        self._caches: Final = Caches(
+            self._replicas.budget, settings.log_cache_bytes, here, self._flushes.write_now
         )
 
         # Who leads, and who is there.
@@ -394,6 +398,8 @@ class Engine:
             if self._replicas.are_missing:
                 self._replicas.create_next(now_ms)
             self._flushes.round(now_ms, active)
+            if not self.writer.is_stalled:
+                self._caches.round(now_ms)
             self._begin_hashes(active)
             if not self.writer.is_stalled and not self.snapshots.is_idle:
                 self.snapshots.round(now_ms)
@@ -441,6 +447,7 @@ class Engine:
             self._resting.release(now_ms)
         for driver in self.watches.drivers():
             active[driver.group] = driver
+        self._caches.tick()
         self._lookups.tick()
         self._deletions.tick(now_ms)
         self._digests.tick()

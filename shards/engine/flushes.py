@@ -17,6 +17,7 @@ from typing import Final
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.ports.store import Batch
 from quorate.shards.store.store_writer import StoreWriter
 
 _NEVER: Final = 1 << 62
@@ -81,12 +82,7 @@ class Flushes:
         if not chosen and not cuts:
             return
         batch = self._writer.batch()
-        for group in chosen:
-            del self._due[group]
-            driver = self._groups[group]
-            if driver.applying.is_dirty:  # A snapshot may have replaced its state.
-                driver.flush(batch)
-                driver.note_time(now_ms)
+        self._flush(now_ms, chosen, batch)
         if cuts:
             self._cut_at_ms = now_ms + self._settings.log_cut_interval_ms
             for group in list(self._uncut):
@@ -94,6 +90,24 @@ class Flushes:
                 driver.cut_log(batch, self._settings, self._connected)
                 if driver.is_resting and not driver.applying.is_dirty:
                     del self._uncut[group]
+        self._write(batch)
+
+    def write_now(self, now_ms: int, groups: list[GroupId]) -> bool:
+        """Writes these groups before they are due. Returns whether the store has taken everything."""
+        batch = self._writer.batch()
+        self._flush(now_ms, [group for group in groups if group in self._due], batch)
+        self._write(batch)
+        return not self._writer.is_stalled
+
+    def _flush(self, now_ms: int, groups: list[GroupId], batch: Batch) -> None:
+        for group in groups:
+            del self._due[group]
+            driver = self._groups[group]
+            if driver.applying.is_dirty:  # A snapshot may have replaced its state.
+                driver.flush(batch)
+                driver.note_time(now_ms)
+
+    def _write(self, batch: Batch) -> None:
         if not batch.is_empty:
             self._writer.write(batch, [])
             self._writer.sync_last()

@@ -13,6 +13,7 @@ from typing import Final
 
 from quorate.primitives.host.applier import Applier, ApplierLimits
 from quorate.primitives.host.levels import Levels
+from quorate.primitives.host.tables import CacheBudget
 from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import ReplicaId
@@ -38,6 +39,7 @@ class Replicas:
     __slots__ = (
         "_boot_id", "_clock", "_closed", "_destroying", "_groups", "_levels", "_missing", "_opened",
         "_placement", "_random", "_settings", "_store", "_timer_turns", "_tombstones", "_writer", "_younger",
+        "budget",
     )  # fmt: skip
 
     def __init__(
@@ -60,6 +62,8 @@ class Replicas:
         self._levels: Final = levels
         self._opened: Final = opened
         self._closed: Final = closed
+        self.budget: Final = CacheBudget(settings.cache_bytes)
+        """The memory for the caches of all groups."""
         self._tombstones: Final = dict(store.tombstones())
         self._destroying: dict[GroupId, int] = {}
         """Destroyed replicas whose write the store has refused for now, with its round."""
@@ -120,7 +124,7 @@ class Replicas:
         """Opens a group's state from the store."""
         limits = _SYSTEM_LIMITS if group == SYSTEM_GROUP else _LIMITS
         rows, machines = self._store.state(group, epoch), self._placement.machines(group)
-        return Applier(group, rows, machines, limits=limits, levels=self._levels)
+        return Applier(group, rows, machines, limits=limits, levels=self._levels, budget=self.budget)
 
     def _create(self, wanted: Sequence[MissingReplica]) -> list[GroupDriver]:
         """Creates replicas. Everything that they start from is written at once, before they send anything."""

@@ -156,9 +156,7 @@ class Applying:
         if self.opened is None and not has_sessions(self._store.state(self._group, self._epoch)):
             return self.revision, 0, 0
         applier = self.applier
-        return (
-            applier.revision, len(applier.sessions), applier.overlay_bytes + applier.inspection.cache_bytes
-        )  # fmt: skip
+        return applier.revision, len(applier.sessions), applier.overlay_bytes + applier.cache_bytes
 
     @property
     def overlay_bytes(self) -> int:

@@ -421,6 +421,7 @@ class GroupDriver:
         self.is_resting = True
         self.rests_since_ms = now_ms
         self._log_time.rests()
+        self.replica.trim_log_memory(0)
 
     def wake(self, now_ms: int) -> None:
         """Ends the rest."""

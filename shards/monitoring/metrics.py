@@ -67,7 +67,7 @@ class Groups:
             self.apply_lag = max(self.apply_lag, replica.commit - applying.applied)
             applier = applying.opened
             if applier is not None:
-                self.state_bytes += applier.overlay_bytes + applier.inspection.cache_bytes
+                self.state_bytes += applier.overlay_bytes + applier.cache_bytes
                 self.stopped_machines += len(applier.comparing.alarms)
             if replica.role != Role.LEADER:
                 continue

@@ -34,6 +34,10 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
             "together": config.together, "spare": config.spare, "tls": config.tls is not None,
             "allows_plaintext": config.allows_plaintext, "accepts_tokens": config.accepts_tokens,
             "slow_ms": config.engine.slow_ms,
+            "cache_bytes": {
+                "state": config.engine.cache_bytes, "log": config.engine.log_cache_bytes,
+                "store": config.store_cache_bytes,
+            },
         },
         "limits": {name: list(resource.getrlimit(limit)) for name, limit in _LIMITS.items()},
         "disk": {"free_bytes": disk.f_bavail * disk.f_frsize, "size_bytes": disk.f_blocks * disk.f_frsize},

@@ -131,7 +131,8 @@ class SystemPlatform:
             raise _start_error(config, refusal) from refusal
         try:
             try:
-                store = RocksStore.open(directory, StoreSettings(owns_process=config.owns_process))
+                sizes = StoreSettings(cache_bytes=config.store_cache_bytes, owns_process=config.owns_process)
+                store = RocksStore.open(directory, sizes)
             except (StoreFailed, StoreDamaged) as failure:
                 raise StartError(str(failure)) from failure
             try:

@@ -37,6 +37,10 @@ class EngineSettings:
     flush_slice_bytes: int = 256 << 10
     """Groups that are due are written in one round until they have this much together; the others follow in
     later rounds."""
+    cache_bytes: int = 64 << 20
+    """Memory for the cached rows and objects of all groups together."""
+    log_cache_bytes: int = 16 << 20
+    """Memory for the recent log entries of all groups together. Entries that are not applied always stay."""
     stall_retry_ms: int = 5
     """Interval for repeating a batch that the store refused."""
     log_cut_interval_ms: int = 500

@@ -103,6 +103,8 @@ class NodeConfig:
     tracing: bool = False
     """Whether the node makes spans of the calls that clients trace."""
     engine: EngineSettings = field(default_factory=EngineSettings)
+    store_cache_bytes: int = 16 << 20
+    """RocksDB's cache of blocks. The caches of the groups are a setting of the engine."""
     owns_process: bool = True
     """Whether the process runs nothing but this node. Then the node sets garbage collection, thread switching
     and the limit on open files for the whole process."""

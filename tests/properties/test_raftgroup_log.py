@@ -132,7 +132,7 @@ class LogMachine(RuleBasedStateMachine):
     def memory_is_bounded_once_the_store_shows_what_was_written(self) -> None:
         if not self.store.waiting:
             unwritten = self.log.last + 1 - self.log.unwritten
-            self.log._trim()
+            self.log.trim(TAIL_BYTES // 2, self.log.last)
             kept = self.log.last + 1 - self.log.offset
             assert kept * ENTRY_BYTES <= max(TAIL_BYTES // 2, unwritten * ENTRY_BYTES)
 

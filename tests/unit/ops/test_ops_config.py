@@ -11,8 +11,10 @@ import pytest
 from quorate.ops.commands.start import serve
 from quorate.ops.exits import FAILED, Failure
 from quorate.ops.nodes import config as node_config
+from quorate.ops.nodes import serve as serving
 from quorate.ops.nodes.config import Address, Options, merge, parse_address, settings
 from quorate.ops.nodes.config_file import read_file
+from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.store.directory import StoreDirectory
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S
@@ -37,6 +39,15 @@ def test_a_node_without_a_list_is_a_cluster_of_its_own() -> None:
     assert chosen.cluster == {"n1": Address("127.0.0.1", 7500)}
     assert (chosen.groups, chosen.replicas, chosen.log_level) == (16, 1, "info")
     assert chosen.advertise == chosen.listen
+
+
+def test_one_setting_bounds_the_caches_of_groups_and_store_together(tmp_path: Path) -> None:
+    for options, mib in ((BASE, 96), (merge(BASE, read_file(write(tmp_path, "cache-mib = 500"))), 500)):
+        made = serving.node_config(settings(options))
+        assert made.engine.cache_bytes + made.engine.log_cache_bytes + made.store_cache_bytes == mib << 20
+    assert serving.node_config(settings(BASE)).engine == EngineSettings()
+    with pytest.raises(Failure, match="--cache-mib 0: expected a number from 1 to"):
+        settings(with_(cache_mib=0))
 
 
 def test_a_group_has_three_replicas_by_default() -> None:

@@ -31,7 +31,7 @@ resources:
 
 # More settings of the nodes, as in docs/configuration.md: groups, replicas (copies of each group), leaders, machine,
 # audit (a file below /var/lib/quorate), clients-per-address, clients-per-user, slow-ms, log-level,
-# allow-token-only.
+# allow-token-only, cache-mib.
 settings: {}
 
 # How long a pod that leaves for good may take to move its data. A pod that only restarts takes a second.

@@ -248,7 +248,7 @@ def test_the_cache_is_bounded_over_all_tables() -> None:
     for number in range(40):
         tables.table(b"%d" % number).put(b"k", b"v")
         tables.flush(rows)
-        assert tables.cache_bytes * 2 <= 4000
+        assert tables.row_bytes <= 4000 + 500  # The flush that ends a generation belongs to it.
     reads = rows.reads
     assert quiet.get(b"k") is None
     assert rows.reads == reads + 1

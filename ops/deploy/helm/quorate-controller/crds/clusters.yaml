@@ -98,6 +98,7 @@ spec:
                     clients-per-address: {type: integer, minimum: 1}
                     clients-per-user: {type: integer, minimum: 1}
                     allow-token-only: {type: boolean}
+                    cache-mib: {type: integer, minimum: 1}
                     slow-ms: {type: integer, minimum: 0}
                     log-level: {type: string, enum: [debug, info, warning, error]}
                 restore:

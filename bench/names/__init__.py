@@ -1,0 +1,1 @@
+"""The memory of a node whose clients use ever new names."""

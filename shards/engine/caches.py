@@ -1,0 +1,65 @@
+"""Keeps the caches of all groups of a node within one limit.
+
+Groups add what they cache to a shared :class:`CacheBudget`. When it is exceeded, the largest caches are
+trimmed, so a group that needs little keeps what it has. Busy groups take turns this way, and no round frees
+much at once.
+
+Replicas also keep recent log entries. Those of groups at rest keep none, and the others share a limit.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.host.tables import CacheBudget
+from quorate.primitives.ids import GroupId
+from quorate.shards.group.groups import Groups
+
+_SLACK_DIVISOR: Final = 16
+"""Trimming frees this part of the limit at least (1/16), since it has to look at every group."""
+_ENTRY_FACTOR: Final = 4
+"""Log entries take less than this many times their size in memory."""
+
+
+class Caches:
+    """Trims the caches of a node's groups."""
+
+    __slots__ = ("_budget", "_groups", "_log_bytes_max", "_write")
+
+    def __init__(
+        self, budget: CacheBudget, log_bytes_max: int, groups: Groups,
+        write: Callable[[int, list[GroupId]], bool],
+    ) -> None:  # fmt: skip
+        """``write`` writes the state of groups at once, and returns whether the store has taken it."""
+        self._budget: Final = budget
+        self._log_bytes_max: Final = log_bytes_max
+        self._groups: Final = groups
+        self._write: Final = write
+
+    def tick(self) -> None:
+        """Trims the log entries in memory if they exceed their limit."""
+        awake = self._groups.awake
+        if sum([driver.replica.log_memory_bytes for driver in awake.values()]) > self._log_bytes_max:
+            goal = self._log_bytes_max // len(awake) // _ENTRY_FACTOR
+            for driver in awake.values():
+                driver.replica.trim_log_memory(goal)
+
+    def round(self, now_ms: int) -> None:
+        """Trims rows and objects if they exceed the limit. The store must have everything that is written."""
+        budget = self._budget
+        if budget.bytes <= budget.bytes_max:
+            return
+        opened = [driver.applying.opened for driver in self._groups.all.values()]
+        appliers = [applier for applier in opened if applier is not None]
+        appliers.sort(key=lambda applier: -applier.cache_bytes)
+        budget.bytes = sum([applier.cache_bytes for applier in appliers])
+        excess = budget.bytes - budget.bytes_max + budget.bytes_max // _SLACK_DIVISOR
+        count = 0
+        while excess > 0 and count < len(appliers):
+            excess -= appliers[count].trimmable_bytes
+            count += 1
+        chosen = appliers[:count]
+        if self._write(now_ms, [applier.group for applier in chosen]):
+            for applier in chosen:
+                applier.trim_cache()
