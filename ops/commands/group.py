@@ -6,8 +6,6 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any, Final
 
-import trio
-
 from quorate.ops.arguments import Flag, NodeName, Positive, Whole
 from quorate.ops.commands.changes import UNFINISHED_MOVES, changing_slowly, until_slots_rest
 from quorate.ops.commands.slot import node_name, replicas_of
@@ -19,11 +17,9 @@ from quorate.ops.values import show_bytes
 from quorate.primitives.ids import GroupId
 from quorate.router.client.client import Client
 from quorate.router.shardmap import ShardMap
+from quorate.shards.monitoring.leader_moves import move_leadership
 
 app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.")
-
-_LOOK_S: Final = 0.05
-"""Interval between checks for the new leader."""
 
 _GROUPS: Final = (
     "group", Column("leader"), Column("replicas"), Column("term"), Column("first"), Column("commit"),
@@ -69,8 +65,7 @@ async def show(group: Whole, /, *, common: Common = DEFAULTS) -> int:
     """
     async with reading(common) as client:
         shard_map = await client.shard_map()
-        if group not in shard_map.groups:
-            return NOT_FOUND
+        _check_group(shard_map, group)
         report = await administer(client, "group", group)
     replicas = [
         {
@@ -111,12 +106,9 @@ async def move_leader(group: Whole, node: NodeName, /, *, common: Common = DEFAU
     """
     async with changing(common) as client:
         shard_map = await client.shard_map()
-        if group not in shard_map.groups:
-            return NOT_FOUND
+        _check_group(shard_map, group)
         wanted = _node(shard_map, group, node)
-        moved = await administer(client, "group-transfer", group, wanted)
-        if moved:
-            await _until_led(client, group, wanted)
+        moved = await move_leadership(client, partial(administer, client), group, wanted)
         preferred = shard_map.groups[GroupId(group)].replicas[0][1]
         if wanted != preferred and not (await administer(client, "cluster"))["paused"]:
             notice(
@@ -202,6 +194,11 @@ async def _change(common: Common, background: bool, operation: str, arguments: l
     return await write_result(common.write, Answer(answer))
 
 
+def _check_group(shard_map: ShardMap, group: int) -> None:
+    if group not in shard_map.groups:
+        raise Failure(f"there is no group {group}; `quorate group ls` lists them", NOT_FOUND)
+
+
 def _node(shard_map: ShardMap, group: Any, text: str) -> int:
     """The id of a node, from its name or number. Raises Failure unless it has a replica of the group."""
     for _, node in shard_map.groups[group].replicas:
@@ -209,22 +206,6 @@ def _node(shard_map: ShardMap, group: Any, text: str) -> int:
             return node
     names = ", ".join(str(name) for name in replicas_of(shard_map, group))
     raise Failure(f"group {group} has no replica on node {text}; its replicas are on {names}")
-
-
-async def _until_led(client: Client, group: int, node: int) -> None:
-    while True:
-        if await _leader(client, group) == node:
-            return
-        await trio.sleep(_LOOK_S)
-
-
-async def _leader(client: Client, group: int) -> int | None:
-    """The node that reports itself as the group's leader, or None."""
-    for one in await client.admin("groups"):
-        if one["group"] == group and "error" not in one:
-            leader: int | None = one["leader"]
-            return leader
-    return None
 
 
 async def _rows(client: Client) -> list[Row]:

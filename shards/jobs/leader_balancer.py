@@ -4,7 +4,8 @@ stop.
 Each group prefers the first voter of its placement, which spreads leaders evenly. Another leader hands over
 once the preferred node has been up for some seconds and its replica is nearly up to date. A node hands over
 one group a second, or a 64th of its groups if that is more, and none to a node that is receiving a snapshot.
-A group whose leadership does not stay where it was moved waits longer each time.
+A group whose leadership does not stay where it was moved waits longer each time. A new leader keeps the group
+for two intervals, so that an administrator who has moved the leadership sees it arrive.
 
 While the balancer is paused, leaderships stay where they are, except in the next two cases.
 
@@ -29,6 +30,7 @@ _PAUSE_MS: Final = 10_000
 _PAUSES_MAX: Final = 5
 """A group's pause doubles with each transfer, up to this many times."""
 _UNSTABLE_MS: Final = 600_000
+_KEPT_INTERVALS: Final = 2
 GROUPS_DIVISOR: Final = 64
 """A node hands over this part of its groups in one interval, at least one."""
 _ALL_GROUPS_PASSES: Final = 10
@@ -59,8 +61,8 @@ class LeaderBalancer:
         self._leaving = False
         self._next_ms = 0
         self._pass = 0
-        self._elsewhere: dict[GroupId, None] = {}
-        """Groups led here that probably prefer another node."""
+        self._elsewhere: dict[GroupId, tuple[int, int]] = {}
+        """Groups led here that probably prefer another node: the term, and the pass that first saw it."""
         self._up: dict[NodeId, tuple[bytes, int]] = {}
         """The boot id of each peer, and since when it has been up."""
         self._transfers: dict[GroupId, tuple[int, int]] = {}
@@ -141,7 +143,9 @@ class LeaderBalancer:
         self._pass += 1
         for group, driver in groups.items():
             if driver.leads and self._preferred(group) not in (None, self._node):
-                self._elsewhere[group] = None
+                known, term = self._elsewhere.get(group), int(driver.replica.term)
+                if known is None or known[0] != term:
+                    self._elsewhere[group] = (term, self._pass)
 
     def _transfer_due(self, now_ms: int) -> None:
         """Transfers some groups to their preferred nodes, if these are ready."""
@@ -154,7 +158,8 @@ class LeaderBalancer:
             if driver is None or preferred is None or preferred == self._node:
                 del self._elsewhere[group]
                 continue
-            if now_ms < self._paused_until_ms(group):
+            is_new = self._pass < self._elsewhere[group][1] + _KEPT_INTERVALS
+            if is_new or now_ms < self._paused_until_ms(group):
                 continue
             known = self._up.get(preferred)
             if known is None or known[1] > settled_ms or self._sends_snapshot_to(preferred):

@@ -404,8 +404,8 @@ def test_groups_are_shown_as_their_leaders_see_them(run: Run) -> None:
     shown = json.loads(run("group", "show", "1", "-w", "json")[1])
     assert (shown["leader"], [one["node"] for one in shown["replicas"]]) == ("n1", ["n1"])
     assert "behind" in run("group", "show", "1")[1]
-    assert run("group", "show", "99") == (3, "", "")
-    assert run("group", "move-leader", "99", "n1") == (3, "", "")
+    unknown = (3, "", "quorate: there is no group 99; `quorate group ls` lists them\n")
+    assert run("group", "show", "99") == run("group", "move-leader", "99", "n1") == unknown
     assert json.loads(run("group", "move-leader", "1", "n1", "-w", "json")[1])["moved"] is False
     code, _, err = run("group", "move-leader", "1", "n9")
     assert (code, err) == (1, "quorate: group 1 has no replica on node n9; its replicas are on n1\n")

@@ -9,18 +9,17 @@ from typing import Any, Final
 
 import trio
 
-from quorate.primitives.errors import Unavailable
 from quorate.primitives.ids import SLOTS
 from quorate.primitives.registry import names
 from quorate.router.client.client import Client
 from quorate.shards.monitoring.dashboard.session_ids import DIGITS, SessionIds
+from quorate.shards.monitoring.leader_moves import move_leadership
 from quorate.shards.monitoring.observer import add_names, claims_to, clients_of
 from quorate.shards.monitoring.sessions import merged, registrations
 
 NAMES_MAX: Final = 200
 SESSIONS_MAX: Final = 500
 PARTITIONS_ASKED_MAX: Final = 64
-_LOOK_S: Final = 0.05
 
 
 class WrongQuestion(Exception):
@@ -144,10 +143,7 @@ class Questions:
     async def move_leader(self, client: Client, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """``group`` and ``node``, both numbers: waits until that node leads."""
         group, node = _number(arguments, "group"), _number(arguments, "node")
-        moved = await client.admin("group-transfer", group, node)
-        if moved:
-            await _until_led(client, group, node)
-        return {"moved": moved}
+        return {"moved": await move_leadership(client, client.admin, group, node)}
 
     async def move_slots(self, client: Client, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """``first``, ``last`` and ``group``: begins to move these slots there."""
@@ -161,16 +157,6 @@ class Questions:
         """``id``: ends a session."""
         session = await self._ids.whole(await self._client(), _session(arguments))
         return {"groups": [] if session is None else await client.admin("session-end", session)}
-
-
-async def _until_led(client: Client, group: int, node: int) -> None:
-    while True:
-        try:
-            if (await client.admin("group", group))["leader"] == node:
-                return
-        except Unavailable:
-            pass  # Between the two leaders there may be none.
-        await trio.sleep(_LOOK_S)
 
 
 def _text(arguments: Mapping[str, Any], name: str) -> str:

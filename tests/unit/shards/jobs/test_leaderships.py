@@ -37,6 +37,18 @@ def test_a_leadership_returns_to_the_preferred_node_after_some_seconds() -> None
     assert set(leading(engines).values()) == {1}
 
 
+def test_a_leadership_that_was_moved_by_hand_stays_for_two_seconds() -> None:
+    engines = settled()
+    driver = engines.up[NodeId(1)].groups[GROUP]
+    assert engines.up[NodeId(1)].leaderships._transfer(driver, [NodeId(2)])
+    engines.run(200)
+    for _ in range(17):
+        assert leading(engines)[GROUP] == 2
+        engines.run(100)
+    engines.run(3000)
+    assert leading(engines)[GROUP] == 1
+
+
 def test_sleeping_followers_do_not_all_start_elections_at_once() -> None:
     engines = Engines()
     for number in (1, 2, 3):  # so that their ticks do not fall together

@@ -1,0 +1,49 @@
+"""Moves a group's leadership for an administrator, at the command line or in the dashboard."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.errors import Overloaded, Unavailable
+from quorate.router.client.client import Client
+
+LOOK_S: Final = 0.05
+"""Interval between checks for the new leader."""
+ATTEMPT_S: Final = 1.5
+"""A transfer that has not succeeded in this time is over: a leader gives up after an election timeout."""
+ATTEMPTS_MAX: Final = 3
+"""The group takes no writes during an attempt, so a node that does not take over is not asked for ever."""
+
+
+async def move_leadership(client: Client, ask: Callable[..., Awaitable[Any]], group: int, node: int) -> bool:
+    """Waits until ``node`` has led the group. Returns False if it led already. ``ask`` sends the request, as
+    ``client.admin`` does.
+
+    A request only starts a transfer. The node may miss its turn or lose the election, and the balancer may
+    move the leadership on between two checks. So the request is repeated if the node is not seen to lead."""
+    if not await ask("group-transfer", group, node):
+        return False
+    for _ in range(ATTEMPTS_MAX - 1):
+        with trio.move_on_after(ATTEMPT_S):
+            await _until_led(client, group, node)
+            return True
+        try:
+            if not await client.admin("group-transfer", group, node):
+                return True
+        except (Unavailable, Overloaded):
+            continue  # The election is still under way, or the node has fallen behind.
+    await _until_led(client, group, node)
+    return True
+
+
+async def _until_led(client: Client, group: int, node: int) -> None:
+    while True:
+        try:
+            if (await client.admin("group", group))["leader"] == node:
+                return
+        except (Unavailable, Overloaded):
+            pass  # Between the two leaders there may be none.
+        await trio.sleep(LOOK_S)
