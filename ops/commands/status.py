@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
+
+import trio
 
 from quorate.ops.arguments import Flag
 from quorate.ops.commands.condition import SLOW, WAITING, Condition, reasons, title
@@ -46,6 +48,8 @@ _Part = tuple[str, Columns, Sequence[Row]]
 """A kind of rows, their columns, and the rows."""
 CONDITION_S: Final = 2.0
 """Nodes that take longer to say how they are count as down."""
+_SPARE_S: Final = 0.1
+"""The command stops waiting for hashes so long before its time limit."""
 _ALARMS: Final = ("group", "machine", "class", "differs")
 _HASHES: Final = ("group", "revision", "rows", "replicas", Column("equal"), "hash")
 _OF_HASHES: Final = ("hashes", "hashes_missing", "hashes_left_out")
@@ -79,16 +83,37 @@ async def status(
             found = await client.status(hashes=hashes)
             return {**found, **(await condition.ask(found, CONDITION_S) or {})}
 
-        first = await look(hashes=hashes)
+        first = await (_with_hashes(look) if hashes else look())
         status = await after_elections(first, _is_final, look)
     status |= {name: first[name] for name in _OF_HASHES if name in first}
     compared = compare(status.get("hashes", []))
     write(common.write, status, compared)
-    check_hashes(status, compared)
-    check_leaders(status)
+    check_equal(compared)
+    check_leaders(status)  # A group without a leader logs no marker, so it has no hashes either.
+    if hashes:
+        check_complete(status, common.limit_s)
     if replicas:
         check_replicas(status)
     return DONE
+
+
+async def _with_hashes(look: Callable[..., Awaitable[dict[str, Any]]]) -> dict[str, Any]:
+    """The status with hashes. If they do not arrive within the time limit, a status without them that was
+    taken shortly before: it may show why."""
+    limit = trio.current_effective_deadline() - _SPARE_S
+    found: list[dict[str, Any]] = []
+
+    async def look_late() -> None:
+        await trio.sleep_until(limit - min(2 * CONDITION_S, (limit - trio.current_time()) / 2))
+        found.append(await look())
+        await trio.sleep_until(limit)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(look_late)
+        found.append(await look(hashes=True))
+        nursery.cancel_scope.cancel()
+    return found[-1]
 
 
 def _leaderless(status: Mapping[str, Any]) -> Sequence[int]:
@@ -141,11 +166,19 @@ def compare(hashes: Sequence[Row]) -> list[dict[str, Any]]:
     return rows
 
 
-def check_hashes(status: Mapping[str, Any], compared: Sequence[Row]) -> None:
-    """Raises Failure if replicas differ or their hashes are missing."""
+def check_equal(compared: Sequence[Row]) -> None:
+    """Raises Failure if replicas differ."""
     differing = [str(row["group"]) for row in compared if not row["equal"]]
     if differing:
         raise Failure(f"replicas differ in group {', '.join(differing)}", FAILED)
+
+
+def check_complete(status: Mapping[str, Any], limit_s: float) -> None:
+    """Raises Failure if the hashes of replicas are missing."""
+    if "hashes" not in status:
+        down = ", ".join(node["name"] for node in status["nodes"] if not node["connected"])
+        why = f"these nodes are down: {down}" if down else "a large state takes minutes: raise --timeout"
+        raise Failure(f"the hashes did not arrive within {limit_s:g} s; {why}", UNAVAILABLE)
     missing = status.get("hashes_missing", [])
     if missing:
         names = ", ".join(f"group {group} on node {node}" for group, node in missing[:NAMED_MAX])

@@ -103,3 +103,5 @@ def test_status_says_which_groups_have_no_leader(cluster: Cluster) -> None:
         return done.returncode, done.stderr
 
     wait_until(lambda: said() == (5, "quorate: no leader in group 0, 1, 2, 3\n"), state=said)
+    done = run_quorate("status", "--hashes", "--timeout", "8", url=cluster.url("n1"))
+    assert (done.returncode, done.stderr) == said() and "n3" in done.stdout
