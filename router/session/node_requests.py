@@ -32,6 +32,8 @@ REFUSED_MAX: Final = 20
 named the last leader should name the next one."""
 _SHOWN_MAX: Final = 8
 """A message lists this many addresses."""
+_MAY_HAVE_STOPPED: Final = " while the client connected; the node may have stopped"
+_NO_GREETING: Final = " without a greeting; is it the client port of a node?"
 _ANSWER_LOST: Final = "the node's connection was lost before its answer; `quorate group ls` shows the groups"
 
 
@@ -92,7 +94,12 @@ class NodeRequests:
         if link.is_up:
             reason, is_refused = f"the connection was lost: {reason}", False
         elif link.protocol.state is State.GREETED and ";" not in reason:  # Others name their remedy.
-            reason = f"{reason} without a greeting; is it the client port of a node?"
+            if self._connections.routes.is_node(link.address):
+                reason = f"{reason}{_MAY_HAVE_STOPPED}"
+            elif self.failures.get(link.address, "").endswith((_MAY_HAVE_STOPPED, _NO_GREETING)):
+                reason = f"{reason}{_NO_GREETING}"
+            else:  # The next try tells which it is: the port of a node that has died refuses it.
+                reason, is_refused = f"{reason}{_MAY_HAVE_STOPPED}", False
         link.reason, link.is_refused = reason, is_refused
 
     @property

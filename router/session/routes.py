@@ -130,7 +130,7 @@ def _reason_of(error: QuorateError, address: str) -> str:
 class _Endpoint:
     """An address, and when to dial it next."""
 
-    __slots__ = ("address", "backoff", "error", "is_refused", "link", "reason", "retry_ms")
+    __slots__ = ("address", "backoff", "error", "has_served", "is_refused", "link", "reason", "retry_ms")
 
     def __init__(self, address: str, backoff: Backoff) -> None:
         self.address: Final = address
@@ -143,6 +143,8 @@ class _Endpoint:
         """Why the last try failed or the last connection ended."""
         self.is_refused = False
         """See :class:`NodeLink`."""
+        self.has_served = False
+        """Whether a node has ever accepted the session at this address."""
 
 
 class Routes:
@@ -220,6 +222,13 @@ class Routes:
             for endpoint in self._endpoints.values()
         }
 
+    def is_node(self, address: str) -> bool:
+        """Whether an address that the client has dialed is known to be the client port of a node."""
+        shard_map = self.shard_map
+        if shard_map is not None and any(node.client_address == address for node in shard_map.nodes.values()):
+            return True
+        return self._endpoints[address].has_served
+
     # --- Links --------------------------------------------------------------------------------------
 
     @property
@@ -261,7 +270,7 @@ class Routes:
         """A node accepted the session. Returns False if it is connected already, so that this connection can
         close."""
         endpoint = self._endpoints[link.address]
-        endpoint.error = None
+        endpoint.error, endpoint.has_served = None, True
         endpoint.reason, endpoint.is_refused = "", False
         endpoint.backoff.reset()
         if node in self.nodes:

@@ -115,6 +115,23 @@ async def test_each_address_has_its_own_reason_and_a_call_that_does_not_wait_has
         assert f"{address}: {reason}" in str(caught.value)
 
 
+async def test_a_node_that_dies_while_a_client_connects_is_not_taken_for_another_program(
+    nursery: trio.Nursery,
+) -> None:
+    listener = await listening()
+    address = f"127.0.0.1:{listener.socket.getsockname()[1]}"
+
+    async def die() -> None:
+        async with await listener.accept() as stream, listener:
+            await stream.receive_some()
+
+    nursery.start_soon(die)
+    async with quorate.connect(f"quorate://{address}") as client:
+        with pytest.raises(quorate.Unavailable) as caught, trio.fail_after(GUARD_S):
+            await client.reach()
+    assert str(caught.value) == f"no node can be reached: {address}: connection refused"
+
+
 async def test_a_call_fails_where_every_address_speaks_another_protocol(nursery: trio.Nursery) -> None:
     addresses = []
     for _ in range(2):
