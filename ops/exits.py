@@ -63,6 +63,13 @@ def notice(text: str, priority: int = NOTICE) -> None:
     write_line(sys.stderr, f"quorate: {text}", priority)
 
 
+def done_if(is_found: object, otherwise: str) -> int:
+    """The exit code of a command about something that may not exist. Prints ``otherwise`` if it does not."""
+    if not is_found:
+        notice(otherwise, ERROR)
+    return DONE if is_found else NOT_FOUND
+
+
 _CODES: Final[tuple[tuple[type[BaseException], int], ...]] = (
     (Unavailable, UNAVAILABLE),
     (Overloaded, UNAVAILABLE),

@@ -6,7 +6,7 @@ from typing import Annotated, Final, Literal
 
 from quorate.ops.arguments import NamespaceName, Whole
 from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
-from quorate.ops.exits import DONE, NOT_FOUND, UsageError
+from quorate.ops.exits import DONE, UsageError, done_if
 from quorate.ops.output import Answer, Column, write_result, write_rows
 from quorate.ops.program import App, Parameter
 from quorate.shards.system.quotas import KINDS, Kind, flag
@@ -83,7 +83,9 @@ async def remove(
             kind = only.replace("-", "_")
             answer = await administer(client, "limits-set", namespace, kind, 0)
             had = kind in answer["former"]
-    return await write_result(common.write, Answer(answer, code=DONE if had else NOT_FOUND))
+    what = "quota" if only is None else f"quota of {only}"
+    code = done_if(had, f"the namespace {namespace!r} has no {what}; `quorate quota ls` lists them")
+    return await write_result(common.write, Answer(answer, code=code))
 
 
 @app.command

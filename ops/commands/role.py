@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 
 from quorate.ops.arguments import FILLED, RoleName
 from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
-from quorate.ops.exits import DONE, NOT_FOUND
+from quorate.ops.exits import DONE, done_if
 from quorate.ops.output import Answer, Column, write_result, write_rows
 from quorate.ops.program import App, Group, Parameter
 from quorate.primitives.together import SEPARATOR, shown_name
@@ -96,4 +96,5 @@ async def remove(role: RoleName, /, *, common: Common = DEFAULTS) -> int:
     """
     async with changing(common) as client:
         answer = await administer(client, "role-remove", role)
-    return await write_result(common.write, Answer(answer, code=DONE if answer["removed"] else NOT_FOUND))
+    code = done_if(answer["removed"], f"there is no role {role!r}; `quorate role ls` lists them")
+    return await write_result(common.write, Answer(answer, code=code))

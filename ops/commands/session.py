@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from quorate.ops.arguments import SessionId, Whole
 from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
-from quorate.ops.exits import DONE, NOT_FOUND, Failure, UsageError
+from quorate.ops.exits import DONE, NOT_FOUND, Failure, UsageError, done_if
 from quorate.ops.output import Answer, Column, Format, Row, write_result, write_rows
 from quorate.ops.program import App
 from quorate.ops.values import show_seconds
@@ -73,7 +73,7 @@ async def show(id: SessionId, /, *, common: Common = DEFAULTS) -> int:
         found = await _find(client, beginning)
         parts = [] if found is None else await administer(client, "session", found)
     if not parts:
-        return NOT_FOUND
+        raise Failure(_unknown(id), NOT_FOUND)
     _write(common.write, [{name: one.get(name) for name in _PARTS} for one in parts], ("group", "number"))
     return DONE
 
@@ -93,8 +93,12 @@ async def end(id: SessionId, /, *, common: Common = DEFAULTS) -> int:
     async with changing(common) as client:
         found = await _find(client, beginning)
         groups = [] if found is None else await administer(client, "session-end", found)
-    code = DONE if groups else NOT_FOUND
+    code = done_if(groups, _unknown(id))
     return await write_result(common.write, Answer({"id": found or id, "groups": groups}, code=code))
+
+
+def _unknown(id: str) -> str:
+    return f"there is no session {id}; `quorate session ls` lists them"
 
 
 def _checked(id: str) -> str:

@@ -11,9 +11,10 @@ from typing import Any, Final
 
 from quorate.ops.arguments import Seconds, TokenId, UserName
 from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
-from quorate.ops.exits import DONE, NOT_FOUND, Failure
+from quorate.ops.exits import DONE, NOT_FOUND, Failure, done_if
 from quorate.ops.output import Answer, Column, write_result, write_rows
 from quorate.ops.program import App
+from quorate.router.tokens import HEAD
 
 app: Final = App("token", help="Tokens, by which clients show whose they are: create, list, revoke.")
 
@@ -103,6 +104,10 @@ async def revoke(id: TokenId, /, *, common: Common = DEFAULTS) -> int:
     id
         The token's id.
     """
+    if id.startswith(f"{HEAD}_"):  # Messages and the audit log would show its secret.
+        text = "that is a whole token: give its id, which is the part between the first two underscores"
+        raise Failure(text, NOT_FOUND)
     async with changing(common) as client:
         answer = await administer(client, "token-revoke", id)
-    return await write_result(common.write, Answer(answer, code=DONE if answer["revoked"] else NOT_FOUND))
+    code = done_if(answer["revoked"], f"there is no token {id!r}; `quorate token ls` lists the ids")
+    return await write_result(common.write, Answer(answer, code=code))

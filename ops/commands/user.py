@@ -6,7 +6,7 @@ from typing import Final
 
 from quorate.ops.arguments import RoleName, UserName
 from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
-from quorate.ops.exits import DONE, NOT_FOUND
+from quorate.ops.exits import DONE, done_if
 from quorate.ops.output import Answer, Column, write_result, write_rows
 from quorate.ops.program import App
 
@@ -57,4 +57,5 @@ async def remove(name: UserName, /, *, common: Common = DEFAULTS) -> int:
     """
     async with changing(common) as client:
         answer = await administer(client, "user-remove", name)
-    return await write_result(common.write, Answer(answer, code=DONE if answer["removed"] else NOT_FOUND))
+    code = done_if(answer["removed"], f"there is no user {name!r}; `quorate user ls` lists them")
+    return await write_result(common.write, Answer(answer, code=code))

@@ -77,6 +77,17 @@ def test_a_tokens_file_is_for_its_owner_only_and_replaces_none(run: Run, tmp_pat
     assert not other.exists()
 
 
+def test_a_command_about_something_that_does_not_exist_names_it(run: Run) -> None:
+    commands = ("token revoke", "user remove", "role remove", "quota remove", "session show", "session end")
+    for words in commands:
+        code, output, errors = run(*words.split(), "abc123")
+        assert (code, output) == (3, "") and "abc123" in errors and f"{words.split()[0]} ls`" in errors, words
+    code, output, _ = run("token", "revoke", "abc123", "-w", "json")
+    assert (code, json.loads(output)) == (3, {"id": "abc123", "revoked": False})
+    code, output, errors = run("token", "revoke", "quorate_abc123_hidden", "-w", "json")
+    assert code == 3 and "give its id" in errors and "hidden" not in output + errors
+
+
 def test_mistakes_name_the_value_and_the_remedy(run: Run) -> None:
     assert "`quorate role set` creates one" in run("user", "set", "alice", "nothing")[2]
     assert "there is no type mapp" in run("role", "set", "r", "read", "--type", "mapp")[2]
