@@ -156,9 +156,9 @@ def _batch_s_answers_to_the_wrong_calls(patch: Patch) -> None:
     suites=BATCHES,
 )  # fmt: skip
 def _batch_over_a_gap(patch: Patch) -> None:
-    def joined(self: Pipeline, number: int, window: int) -> list[Call]:
+    def joined(self: Pipeline, window: int) -> list[Call]:
         calls: list[Call] = []
-        while len(calls) < 64 and (call := self.next(number, window)) is not None:
+        while len(calls) < 64 and (call := self.next(window)) is not None:
             calls.append(call)
             other = self._resend[0] if self._resend else self.waiting.first()
             is_alone = call.deferred or call.is_cancelled or call.type <= 2

@@ -145,11 +145,11 @@ def _answers_evicted_at_the_cap(patch: Patch) -> None:
 def _repeated_registration_counts_again(patch: Patch) -> None:
     register = SessionTable.register
 
-    def doubling(self: SessionTable, record: Register, revision: int) -> Any:
+    def doubling(self: SessionTable, record: Register, revision: int, level: int) -> Any:
         present: Session | None = self._by_id.get(record.session_id)
         if present is not None and present.count == record.count:
             record = record._replace(count=record.count + 1)
-        return register(self, record, revision)
+        return register(self, record, revision, level)
 
     patch.setattr(SessionTable, "register", doubling)
 

@@ -159,7 +159,7 @@ COMMANDS = st.builds(
 def test_a_call_encodes_its_command(command: Command) -> None:
     call = Call(CallKind.COMMAND, command.type, command.op, pack(command.args), command.body)
     call.slot, call.primitive, call.partition = command.slot, command.primitive, command.partition
-    call.number, call.sequence = command.number, command.sequence
+    call.sequence = command.sequence
     head = command_head(command.session_id, command.number, command.slot, command.epoch)
     record = call.command_record(head, command.acknowledged, command.exceptions)
     assert record == encode_command(command)
@@ -204,7 +204,7 @@ def test_a_queue_of_calls_behaves_like_a_list(steps: list[str], random: object) 
 
 
 def _sendable(pipeline: Pipeline) -> list[Call]:
-    return list(iter(lambda: pipeline.next(5, 1000), None))
+    return list(iter(lambda: pipeline.next(1000), None))
 
 
 @given(st.lists(st.tuples(st.booleans(), st.integers(0, 30)), min_size=1, max_size=60))

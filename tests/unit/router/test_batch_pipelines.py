@@ -16,7 +16,6 @@ from quorate.router.session.calls import Call, CallKind
 from quorate.router.session.pipelines import BATCH_BYTES_MAX, Pipeline
 
 WINDOW = 512
-NUMBER = 5
 PRIMITIVE, OTHER = (PrimitiveId(SlotId(7), Revision(revision)) for revision in (9, 10))
 
 
@@ -38,7 +37,7 @@ def pipeline(*calls: Call) -> Pipeline:
 
 def taken(of: Pipeline, window: int = WINDOW) -> list[list[Call]]:
     """Everything that is to be sent, record by record."""
-    return list(iter(lambda: of.take(NUMBER, window), []))
+    return list(iter(lambda: of.take(window), []))
 
 
 def sequences(records: list[list[Call]]) -> list[list[int]]:
@@ -49,7 +48,6 @@ def test_calls_for_one_operation_of_one_partition_share_a_record_in_their_order(
     calls = [call() for _ in range(5)]
     assert taken(pipeline(*calls)) == [calls]
     assert [one.sequence for one in calls] == [1, 2, 3, 4, 5]
-    assert {one.number for one in calls} == {NUMBER}
 
 
 @pytest.mark.parametrize(
@@ -193,7 +191,7 @@ def test_batching_keeps_the_order_of_calls(steps: list[tuple[str, int]]) -> None
             single.rewind()
         elif what == "take":
             records = taken(batches, value)
-            alone = list(iter(lambda: single.next(NUMBER, value), None))  # noqa: B023  # called at once
+            alone = list(iter(lambda: single.next(value), None))  # noqa: B023  # called at once
             assert [one.sequence for record in records for one in record] == [one.sequence for one in alone]
             for record in records:
                 _check(record)

@@ -235,7 +235,7 @@ def test_a_client_never_reads_older_state_after_a_slot_moved_to_another_group() 
         2, map_.cluster_id, map_.salt, map_.nodes, map_.groups, owners, [2] * len(owners), map_.leaders
     )
     seen = {group: session.seen for group, session in driver.core.groups.items()}
-    driver.core._cluster.on_map(driver.now_ms, moved.encode())
+    driver.core._cluster.on_map(driver.now_ms, [], moved.encode())
     after = driver.core.position(ref)
     assert after is not None
     assert after.covers(before)

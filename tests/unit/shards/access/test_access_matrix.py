@@ -104,7 +104,7 @@ QUERIES: Final = {
 OF_NAMES: Final = {
     "CREATE": WRITE, "DELETE": ADMIN, "LOOKUP": READ, "LOOKUP_ID": READ, "NAME": READ, "LIST": READ
 }
-OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL"}
+OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL", "JOIN"}
 """They concern the client's own session only, and need no right."""
 FRAMES: Final = {
     "OPS", "MAP_REQUEST", "KEEPALIVE", "STATUS_REQUEST", "WATCH", "CREDIT", "UNWATCH", "ADMIN", "TRACES",
