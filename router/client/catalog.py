@@ -134,7 +134,9 @@ class Catalog:
             finally:
                 for _, call in calls:
                     core.cancel(driver.clock(), call)
-            every = [pages for pages in every if not pages.found and pages.after]
+            # A group that was removed meanwhile would never answer. Its names are in other groups now.
+            groups = {} if core.shard_map is None else core.shard_map.groups
+            every = [pages for pages in every if not pages.found and pages.after and pages.group in groups]
         # A name that moved meanwhile may be missing in both groups.
         driver.begin()
         await driver.outcome(core.node_requests.shard_map(everywhere=True))

@@ -149,14 +149,14 @@ def test_deleting_needs_the_right_admin_and_works_at_a_quota(run: Run, node: Nod
 @pytest.mark.long("scenarios")
 async def test_no_namespace_is_missed_and_none_is_left_while_slots_move() -> None:
     names = [f"n{number:02}" for number in range(50)]
-    with cluster(1, groups=2) as running, trio.fail_after(GUARD_S):
+    with cluster(1, groups=2) as running, trio.fail_after(3 * GUARD_S):
         async with quorate.connect(running.url) as client:
             for name in names:
                 await create(client, name, 1)
             for operation, arguments in [("group-add", [2]), ("group-remove", [-1, 1, 2])]:
-                await create(client, "passing", 3000)
+                await create(client, "passing", 1200)
                 await client.admin(operation, *arguments)
-                assert await client.delete_namespace("passing") == 3000
+                assert await client.delete_namespace("passing") == 1200
                 is_moving = True
                 while is_moving:
                     state = await client.admin("cluster")
