@@ -191,7 +191,10 @@ def everything(kind: type) -> Iterator[Member]:
                 name = declaration.partition(":")[0].partition(" ")[0]
                 yield Member(name, (base, name), declaration, text, is_method=False)
     for name in dict.fromkeys(name for base in kind.__mro__ for name in vars(base)):
-        found = inspect.getattr_static(kind, name)
+        versions = [vars(base)[name] for base in kind.__mro__ if name in vars(base)]
+        found = versions[0]
+        if inspect.isfunction(found) and is_private(found.__doc__ or ""):
+            found = versions[-1]  # An internal override hides no public method.
         member = getattr(found, "__func__", found)
         text = inspect.getdoc(member) or ""
         if isinstance(member, property):

@@ -33,7 +33,8 @@ class Call:
         self.args: Final = args
         self.read: Final = read
         self.extra: Final = dict(extra or {})
-        """Optional fields: ``session``, ``bound_ms``, ``after``, ``watch``, ``key``, ``pinned``."""
+        """Optional fields: ``session``, ``bound_ms``, ``after``, ``watch``, ``key``, ``pinned``,
+        ``until_us``."""
         self.line: Final = line
         """The line on which it began, from 1. Order in time is judged by lines."""
         self.end_line: int | None = None

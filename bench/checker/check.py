@@ -11,6 +11,7 @@ from quorate.bench.checker.calls import Call
 from quorate.bench.checker.kinds import OPERATIONS
 from quorate.bench.checker.moves import BadResult
 from quorate.bench.checker.objects import Part, parts, problem, trail
+from quorate.bench.checker.promises import check_promises
 from quorate.bench.checker.reads import check_reads
 from quorate.bench.checker.record import History, HistoryFormatError
 from quorate.bench.checker.search import Found, search
@@ -32,7 +33,7 @@ class Judgement:
     """The verdict on one part of a history."""
 
     check: str
-    """``linearizable``, ``reads`` or ``watch``."""
+    """``linearizable``, ``reads``, ``watch`` or ``promise``."""
     title: str
     """The object, and the key if only one was judged."""
     outcome: str
@@ -112,6 +113,11 @@ def _check(
         Judgement("watch", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.call,
                   window=one.window)
         for one in check_watches(history.calls)
+    ]  # fmt: skip
+    judgements += [
+        Judgement("promise", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.call,
+                  window=list(one.window))
+        for one in check_promises(history.calls)
     ]  # fmt: skip
     return Verdict(judgements, len(history.calls), unjudged)
 

@@ -45,7 +45,7 @@ class Recorder:
     of a process, a call after an unknown outcome, an end without a call.
     """
 
-    __slots__ = ("_ended", "_last_us", "_lives", "_now_us", "_open", "_write")
+    __slots__ = ("_ended", "_followed", "_last_us", "_lives", "_now_us", "_open", "_promised_us", "_write")
 
     def __init__(self, write: Callable[[str], object], now_us: Callable[[], int], **metadata: Any) -> None:
         self._write: Final = write
@@ -53,6 +53,9 @@ class Recorder:
         self._open: Final[set[str]] = set()
         self._ended: Final[set[str]] = set()
         self._lives: Final[dict[str, int]] = {}
+        self._followed: Final[dict[tuple[str, str, int], Callable[[], float]]] = {}
+        """By kind, name and token: ``remaining`` of the grants that are still held."""
+        self._promised_us: Final[dict[tuple[str, str, int], int]] = {}
         self._last_us = 0
         self._line({"format": FORMAT, "version": VERSION, **metadata})
 
@@ -73,6 +76,8 @@ class Recorder:
         """Records a result. ``position``: the revision at which the call took effect, or that it read."""
         returned = {"result": result}
         self._end("ok", process, returned if position is None else {**returned, "position": position})
+        for grant in list(self._followed):
+            self._note_promise(grant)
 
     def fail(self, process: str, error: object) -> None:
         """Records that the call took no effect and never will."""
@@ -84,11 +89,27 @@ class Recorder:
         self._end("info", process, {"error": str(error)})
         self._ended.add(process)
 
-    def expire(self, kind: str, name: str, token: int) -> None:
+    def follow(self, kind: str, name: str, token: int, remaining: Callable[[], float]) -> None:
+        """Notes what a grant promises, now and after each result, until ``remaining`` returns 0. That returns
+        seconds of the history's clock."""
+        self._followed[kind, name, token] = remaining
+        self._note_promise((kind, name, token))
+
+    def _note_promise(self, grant: tuple[str, str, int]) -> None:
+        left_us = int(self._followed[grant]() * 1_000_000)
+        if left_us > 0:  # It was asked after the last event, so this is no later than what it promised.
+            self._promised_us[grant] = max(self._promised_us.get(grant, 0), self._last_us + left_us)
+        else:
+            del self._followed[grant]
+
+    def expire(self, kind: str, name: str, token: int, *, lets_go: bool = False) -> None:
         """Records that the grant with this token may be lost at any time from now on, because its lease was
-        not renewed."""
+        not renewed. A followed grant still has the time that it promised, unless its holder ``lets_go``."""
         process = self.fresh(f"lease {name} {token}")
-        self.invoke(process, kind, name, "expire", [token])
+        self._followed.pop((kind, name, token), None)
+        until_us = self._promised_us.pop((kind, name, token), None)
+        promise: dict[str, Any] = {} if until_us is None or lets_go else {"until_us": until_us}
+        self.invoke(process, kind, name, "expire", [token], **promise)
 
     def fresh(self, process: str) -> str:
         """A new process name for the caller after an unknown outcome: ``c1.0`` → ``c1.0#2`` → …"""
@@ -231,7 +252,7 @@ class _Reader:
         self.calls.append(call)
 
     def _check_extra(self, read: str | None, extra: dict[str, Any]) -> None:
-        for field in ("bound_ms", "after"):
+        for field in ("bound_ms", "after", "until_us"):
             if field in extra and not _is_whole(extra[field]):
                 self.wrong(f"{field!r} must be a whole number from 0")
         for field in ("session", "watch"):

@@ -18,8 +18,6 @@ GAP_SECONDS: Final = 0.25
 """A longer time without an acknowledged change is a gap."""
 WORKLOAD_GAP_SECONDS: Final = 0.75
 """The same for one workload, whose few callers also pause."""
-SURE_SECONDS: Final = 0.5
-"""A grant whose lease has less time left is recorded as one that may be lost from now on."""
 
 
 @dataclass
@@ -109,11 +107,12 @@ class LiveRecorder(Recorder):
     def granted(self, grant: Held, kind: str, name: str) -> None:
         """Follows the lease of a grant until its release is acknowledged."""
         self._leases[kind, name, grant.token] = grant._lease
+        self.follow(kind, name, grant.token, grant.remaining)
 
     def record_expiries(self) -> None:
         """Records which grants may be lost from now on. To be called several times a second."""
         for (kind, name, token), lease in list(self._leases.items()):
-            if lease.remaining() < SURE_SECONDS:
+            if not lease.remaining():
                 del self._leases[kind, name, token]
                 self.expire(kind, name, token)
 

@@ -94,7 +94,7 @@ class ClientProcess:
                 self.openers = client
                 if self._history is not None:
                     recorder, names = self._history
-                    granted = partial(self._record_expiry, recorder)
+                    granted = partial(self._granted, recorder)
                     self.openers = RecordingClient(
                         client.namespace, client, recorder, self.name, names, granted
                     )
@@ -110,6 +110,10 @@ class ClientProcess:
         self.is_dying = True
         self._internet.kill(self.host, silently=silently)
         self._scope.cancel()
+
+    def _granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
+        recorder.follow(kind, name, grant.token, lambda: grant.remaining() * PPM / self._clock.rate_ppm)
+        self._record_expiry(recorder, grant, kind, name)
 
     def _record_expiry(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
         """Records when the grant's lease is lost by this client's clock, which runs on when the process is

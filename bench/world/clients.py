@@ -81,7 +81,9 @@ class SimClient(Openers):
     def _granted(self, recorder: Recorder, grant: Held, kind: str, name: str) -> None:
         """Records when the grant's lease is lost by this client's clock, which runs on when the process is
         paused or dead, or by the word of the group."""
-        self._grants[grant] = partial(recorder.expire, kind, name, grant.token)
+        token = grant.token
+        self._grants[grant] = lambda: recorder.expire(kind, name, token, lets_go=self._leaving)
+        recorder.follow(kind, name, token, lambda: grant.remaining() * PPM / self.clock.rate_ppm)
         self._look_at(grant)
 
     def _look_at(self, grant: Held) -> None:
