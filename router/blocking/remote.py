@@ -217,7 +217,7 @@ class Held(Remote):
 
     def on_lost(self, callback: Callable[[], object]) -> None:
         """Calls ``callback`` in a thread of its own as soon as it is lost, for example ``stop.set`` of a
-        ``threading.Event``. Does not call it after a release."""
+        ``threading.Event``. Does not call it after a release, or when the client is closed."""
         self._find()
 
         async def attend() -> None:

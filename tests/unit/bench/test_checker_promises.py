@@ -6,9 +6,14 @@ from typing import Any
 
 import pytest
 
+from quorate.bench.checker.check import check
 from quorate.bench.checker.page import page
-from quorate.bench.checker.record import HistoryFormatError
+from quorate.bench.checker.record import HistoryFormatError, parse
+from quorate.bench.processes.recorder import Counts, LiveRecorder
+from quorate.bench.workloads.recording import RecordingClient
 from tests.helpers.checker_story import Story
+from tests.helpers.local_group import Group
+from tests.helpers.local_port import LocalPort
 
 Asked = tuple[Any, ...]
 CONFLICTS: list[tuple[str, Asked, Asked]] = [
@@ -88,6 +93,22 @@ def test_a_renewed_promise_counts() -> None:
     story.recorder.expire("lock", "x", 1)
     story.call("b", "acquire", gives=2)
     assert story.blamed() == "acquire 2"
+
+
+async def test_recorded_clients_show_a_session_that_ends_too_early() -> None:
+    lines: list[str] = []
+    recorder, group = LiveRecorder(lines.append, lambda: 0, Counts(), "lock"), Group()
+    ports = [LocalPort(group), LocalPort(group)]
+    near, far = (
+        RecordingClient("", port, recorder, f"c{at}", ["x"], recorder.granted)
+        for at, port in enumerate(ports)
+    )
+    await near.lock("x").acquire()
+    ports[0].lose()
+    await far.lock("x").acquire()
+    worst = check(parse(lines)).worst()
+    assert worst is not None and worst.check == "promise"
+    assert "returned 10000 ms before" in worst.reason
 
 
 def test_a_promised_time_is_a_whole_number() -> None:
