@@ -125,6 +125,9 @@ class Term(Held):
         finally:
             await self._attending.stop()
 
+    def _deleted(self) -> QuorateError:
+        return Deposed(f"the leadership of {shown_name(self._ref.name)} is over: the election was deleted")
+
     async def _attend(self) -> None:
         """Cancels the block if another client ends the term."""
         try:

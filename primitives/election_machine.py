@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op, within
 from quorate.primitives.claims import Claim
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.limits import INT_MAX, PAGE_BYTES_MAX, PAGE_ROWS_MAX
+from quorate.primitives.limits import HISTORY_AGE_MS, INT_MAX, PAGE_BYTES_MAX, PAGE_ROWS_MAX
 from quorate.primitives.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
 from quorate.primitives.machine import OK, Context, Machine, Result, View
 from quorate.primitives.operations import Body, Bytes, Number, Operation, Operations, Space
@@ -150,6 +150,9 @@ def _depose(ctx: Context, state: _State) -> _State:
 def _elect(ctx: Context, state: _State) -> None:
     """Makes the first candidate with a living session the leader, or arms a timer to continue the search.
     Emits ``VACANT`` if there is none."""
+    if not ctx.use():
+        _save(ctx, state._replace(session=0, attends=b""))
+        return
     for _ in range(min(SLICE_WAITERS, state.waiting)):
         entry = _LINE.first(ctx, U64.pack(state.low))
         if entry is None:
@@ -175,7 +178,7 @@ def _campaign(ctx: Context, body: bytes) -> Result:
     state = _state(ctx)
     load = U64.pack(ctx.revision) + body
     # While candidates wait, a newcomer must not overtake them, even if there is no leader for a moment.
-    if not state.waiting and not _leads(ctx, state):
+    if not state.waiting and not _leads(ctx, state) and ctx.use():
         ctx.hold()
         return Code.OK, _install(ctx, state, ctx.session, load)
     if state.waiting >= WAITERS_MAX:
@@ -196,7 +199,7 @@ def _resign(ctx: Context, state: _State, session: int, term: int) -> Result:
 
 def _attend(ctx: Context, term: int) -> Result:
     state = _state(ctx)
-    if state.session != ctx.session or state.term != term:
+    if state.session != ctx.session or state.term != term or not ctx.use():
         return OK
     if state.attends:
         return BAD_ARGS
@@ -215,7 +218,7 @@ def _anoint(ctx: Context, state: _State, number: int) -> Result:
     if _leads(ctx, state) and state.id == number:
         return OK
     entry = _candidate(ctx, number)
-    if entry is None:
+    if entry is None or not ctx.use():
         return CONDITION
     if state.session:
         state = _depose(ctx, state)
@@ -276,6 +279,9 @@ class ElectionMachine(Machine):
 
     TYPE = 22
     NAME = "election"
+    HOLDS_ONLY = True
+    IDLE_MS = HISTORY_AGE_MS  # Watches may resume from a position for this long.
+    HAS_IDLE_ROWS = True
     OPERATIONS = Operations(
         {
             Op.CAMPAIGN: Operation(
@@ -330,6 +336,21 @@ class ElectionMachine(Machine):
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Whether there is a leader or a candidate, or the call waits for the end of a term."""
         return op != Op.CAMPAIGN or next(self.claims(view), None) is not None
+
+    def keeper(self, view: View) -> int | None:
+        """The leader."""
+        return _state(view).session or None
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether it has candidates."""
+        return _state(view).waiting > 0
+
+    def draining(self, ctx: Context) -> None:
+        """Tells the leader that its term is over. The next one begins only when it has resigned."""
+        state = _state(ctx)
+        if state.attends:
+            ctx.answer(state.attends, OK)
+            _save(ctx, state._replace(attends=b""))
 
     def claims(self, view: View) -> Iterator[Claim]:
         """The leader, and the candidates by rank."""

@@ -239,6 +239,8 @@ def _membership(ctx: Context, token: int) -> tuple[bytes, _Member] | None:
 
 
 def _join(ctx: Context, id: bytes, grace_ms: int, metadata: bytes) -> Result:
+    if not ctx.use():
+        return CONDITION
     row = ctx.table(_MEMBERS).get(id)
     if row is not None:
         old = _decode(row)
@@ -266,6 +268,7 @@ def _join(ctx: Context, id: bytes, grace_ms: int, metadata: bytes) -> Result:
 def _end(ctx: Context, id: bytes, member: _Member) -> None:
     """Ends the membership of a session that has ended: the member is lost, or has left."""
     ctx.table(_HELD).delete(U64.pack(member.session) + U64.pack(member.token))
+    ctx.use()
     if not member.grace_ms:
         _remove(ctx, id, member)
         return
@@ -279,6 +282,7 @@ def _leave(ctx: Context, id: bytes, member: _Member) -> None:
     """Ends the membership of a living session."""
     ctx.table(_HELD).delete(U64.pack(member.session) + U64.pack(member.token))
     ctx.unhold(member.session)
+    ctx.use()
     _remove(ctx, id, member)
 
 
@@ -547,6 +551,12 @@ class GroupMachine(Machine):
         after, rows_max, contents = args
         found = ((id, _shown(view, id, one) if contents else b"") for id, one in _listed(view, after))
         return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+    def keeper(self, view: View) -> int | None:
+        """The session of a member."""
+        for key, _ in view.view(_HELD).scan():
+            return int(U64.unpack_from(key)[0])
+        return None
 
     def timer(self, ctx: Context, payload: bytes) -> None:
         """Ends a grace period, or continues to serve members or to settle an ended membership."""

@@ -126,6 +126,10 @@ class Lease(Protocol):
     def state(self) -> str:
         """One of :class:`LeaseState`, by the clock at this moment."""
 
+    @property
+    def is_deleted(self) -> bool:
+        """Whether it is lost because the primitive was deleted, which waits for the release."""
+
     def remaining(self) -> float:
         """Seconds until the lease is lost unless it is renewed; 0 if it is lost."""
 
@@ -303,9 +307,10 @@ class Handle(Taking):
     async def delete(self) -> bool:
         """Deletes the primitive and its contents. Returns whether this call did it.
 
-        Locks and leaderships in it end, and watches raise ``Deleted``. The next write creates a new
-        primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion goes on
-        in the background. Raises TypeMismatch if the name has another type."""
+        Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
+        a group waits for that. Watches raise ``Deleted``. The next write creates a new primitive. Partitions
+        are deleted one after the other. If the call is cancelled, the deletion goes on in the background.
+        Raises TypeMismatch if the name has another type."""
         not_in_transactions(self._port, "it removes the name: use clear(), or delete it afterwards")
         return await self._port.delete(self._ref)
 

@@ -75,8 +75,8 @@ class _BlockGuard:
 class Held(Taking):
     """A lock or leadership, held until it is released or its lease is lost.
 
-    ``async with held:`` runs a block and then releases. If the lease is lost, the block is cancelled and
-    SessionLost raised. It can be entered once.
+    ``async with held:`` runs a block and then releases. If the lease is lost, or the primitive deleted, the
+    block is cancelled and SessionLost raised. It can be entered once.
     """
 
     WHAT: ClassVar[str]
@@ -128,6 +128,8 @@ class Held(Taking):
         If the call is cancelled, the release goes on in the background. In a block, the rest of the block is
         no longer cancelled when the lease is lost.
         """
+        if self._lease.is_deleted and not self._released and self._port.gathering.step is None:
+            await self._release_deleted()
         if not self._begin_release():
             return False
         try:
@@ -141,6 +143,14 @@ class Held(Taking):
             if self._released:
                 self._release_lease()
         return answer.code == Code.OK
+
+    async def _release_deleted(self) -> None:
+        """Lets the deletion that waits for this grant go on. The grant stays lost."""
+        try:
+            with suppress(QuorateError):  # The client also lets go by itself, once the lease is released.
+                await self._send_release()
+        finally:
+            self._release_lease()
 
     def _begin_release(self) -> bool:
         """Counts it as released from now on. Returns False if it was already lost or released."""
@@ -192,6 +202,15 @@ class Held(Taking):
         with suppress(QuorateError), anyio.move_on_after(RELEASE_SECONDS, shield=True):
             await self.release()
 
+    @property
+    def _is_taken_away(self) -> bool:
+        """Whether another client has ended it, so that ``remaining()`` may have promised more time."""
+        return self._lease.is_deleted or self._reason is not None
+
+    def _deleted(self) -> QuorateError:
+        """The error of a block whose primitive was deleted."""
+        return SessionLost(f"{self.WHAT} {self._called!r} is lost: the primitive was deleted")
+
     def _cancel_block(self, reason: Exception) -> None:
         """Cancels the block, which then raises ``reason``. Does nothing outside of the block."""
         if self._scope is not None and self._guard is not None:
@@ -222,6 +241,8 @@ class Held(Taking):
                 if error is None and self._reason is not None:
                     raise self._reason
                 if error is None and guard.lost:
+                    if self._lease.is_deleted:
+                        raise self._deleted()
                     raise SessionLost(f"the lease under which {self.WHAT} {self._called!r} was held is lost")
             except BaseException as raised:
                 await self._release_after_error(raised)

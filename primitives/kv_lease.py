@@ -59,6 +59,11 @@ class Lasting:
         """One of ``LeaseState``."""
         return LeaseState.LOST if self.lost else LeaseState.CONNECTED
 
+    @property
+    def is_deleted(self) -> bool:
+        """Never known without asking the cluster."""
+        return False
+
     def remaining(self) -> float:
         """Nothing is certain without asking the cluster."""
         return 0.0

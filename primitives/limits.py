@@ -49,6 +49,10 @@ TTL_MS_MAX: Final = 1 << 42
 """139 years."""
 SESSION_TIMEOUT_MS_MIN: Final = 500
 SESSION_TIMEOUT_MS_MAX: Final = 3_600_000
+LOOK_MS: Final = 30_000
+"""How often a group checks whether a lock, read-write lock or election is in use."""
+LOCK_IDLE_MS: Final = 30_000
+"""How long a lock or read-write lock stays after the check that found it idle."""
 
 HISTORY_EVENTS_MAX: Final = 65_536
 """The approximate number of events in a partition's history."""

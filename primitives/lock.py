@@ -202,6 +202,10 @@ class _Leases:
         worst = (LeaseState.LOST, LeaseState.SUSPENDED)
         return next((state for state in worst if state in states), LeaseState.CONNECTED)
 
+    @property
+    def is_deleted(self) -> bool:
+        return any(lease.is_deleted for lease in self._leases)
+
     def remaining(self) -> float:
         return min(lease.remaining() for lease in self._leases)
 
@@ -275,6 +279,8 @@ class HeldLocks(Held):
         if self.lost:
             not_in_transactions(self._port, _SEVERAL)
             await together([grant.release for grant in self._grants])
+            self._release_lease()
+            return False
         return await super().release()
 
     async def _send_release(self) -> Answer:

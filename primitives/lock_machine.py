@@ -21,7 +21,7 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.arguments import BAD_ARGS, within
 from quorate.primitives.claims import Claim
 from quorate.primitives.errors import Code, InvariantViolation
-from quorate.primitives.limits import TTL_MS_MAX
+from quorate.primitives.limits import LOCK_IDLE_MS, TTL_MS_MAX
 from quorate.primitives.line import SLICE_WAITERS, WAITERS_MAX, Line
 from quorate.primitives.machine import OK, Context, Machine, Result, View
 from quorate.primitives.operations import TOKEN, Boolean, Number, Operation, Operations, Space
@@ -111,7 +111,7 @@ class Locks:
         if state.delay_ms and not ctx.alive(state.session):
             state = self._close(ctx, name, state)
         # While there are waiters, a newcomer must not overtake them, even if the lock is free for a moment.
-        if not state.waiting and not self._is_taken(ctx, state):
+        if not state.waiting and not self._is_taken(ctx, state) and ctx.use():
             ctx.hold()
             return Code.OK, self._grant(ctx, name, state.token, ctx.session, ctx.revision, 0, delay_ms)
         if not wait:
@@ -150,6 +150,16 @@ class Locks:
             return True
         return state.session != 0 and (state.delay_ms > 0 or view.alive(state.session))
 
+    def keeper(self, view: View) -> int | None:
+        """See :meth:`Machine.keeper`, but without delays."""
+        for grant, _ in view.view(self._held_table).scan():
+            return int(U64.unpack_from(grant)[0])
+        return None
+
+    def is_closed(self, view: View, name: bytes) -> bool:
+        """Whether the delay of a holder whose session has ended keeps the lock closed."""
+        return self._state(view, name).closed_until_ms > 0
+
     def claims(self, view: View) -> Iterator[Claim]:
         """See :meth:`Machine.claims`. The key is the lock's name."""
         for grant, name in view.view(self._held_table).scan():
@@ -175,6 +185,7 @@ class Locks:
         grants = list(islice(held.scan(U64.pack(session), U64.pack(session + 1)), SLICE_HELD))
         for grant, name in grants:
             held.delete(grant)
+            ctx.use()
             state = self._state(ctx, name)
             if state.session != session or grant[8:] != U64.pack(state.token):
                 continue
@@ -238,6 +249,9 @@ class Locks:
         """Grants the free lock to the first waiter whose session is alive. After ``looks`` waiters, a timer
         continues."""
         served, waiting = state.served, state.waiting
+        if not ctx.use():
+            self._save(ctx, name, _State(0, state.token, served, waiting))
+            return
         end = _place(name, (1 << 64) - 1)
         for _ in range(min(looks, waiting)):
             entry = self._line.first(ctx, _place(name, served), end)
@@ -288,6 +302,8 @@ class LockMachine(Machine):
 
     TYPE = 18
     NAME = "lock"
+    HOLDS_ONLY = True
+    IDLE_MS = LOCK_IDLE_MS
     OPERATIONS = Operations(
         {
             Op.ACQUIRE: Operation("ACQUIRE", deferred=True, space=Space.NEEDED),
@@ -331,6 +347,14 @@ class LockMachine(Machine):
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Whether the lock is taken."""
         return _LOCKS.would_wait(view, _NAME)
+
+    def keeper(self, view: View) -> int | None:
+        """The holder, or 0 while its delay lasts."""
+        return 0 if _LOCKS.is_closed(view, _NAME) else _LOCKS.keeper(view)
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether its line has waiters."""
+        return _LOCKS.waiting(view, _NAME) > 0
 
     def claims(self, view: View) -> Iterator[Claim]:
         """The holder and those that wait."""

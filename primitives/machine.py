@@ -164,6 +164,12 @@ class Context(View):
         """Undoes one :meth:`hold` of ``session``."""
 
     @abstractmethod
+    def use(self) -> bool:
+        """Notes that the partition's holders change, and returns whether anything may be granted: not while
+        its deletion waits for them. A state machine with a :meth:`Machine.keeper` calls this before each
+        grant, and whenever a hold ends."""
+
+    @abstractmethod
     def emit(
         self, kind: int, key: bytes, value: bytes = b"", *, previous: bytes = b"", kept: bool = False
     ) -> bytes:
@@ -216,6 +222,15 @@ class CatalogContext(Context):
         former ones have left, see :meth:`Machine.inherit`. Raises ValueError for an unknown type."""
 
     @abstractmethod
+    def holds_only(self, type: int) -> bool:
+        """Returns :attr:`Machine.HOLDS_ONLY` of a type."""
+
+    @abstractmethod
+    def drain(self, revision: Revision) -> bool:
+        """Returns whether something is held in the pinned primitive that was created in this slot at
+        ``revision``. If so, the host deletes it and frees its name when the holders have let go."""
+
+    @abstractmethod
     def close(self, revision: Revision) -> bytes:
         """Deletes the only partition of the pinned primitive that was created in this slot at ``revision``.
         Returns what it leaves, see :meth:`Machine.remains`."""
@@ -246,6 +261,13 @@ class Machine:
     IS_COMPARED: ClassVar[bool] = False
     """Whether the host compares the results of its replicas, since it runs code of users, which may not be
     deterministic."""
+    HOLDS_ONLY: ClassVar[bool] = False
+    """Whether it stores nothing but holders and waiters. Then the caller of a deletion does not wait for
+    them."""
+    IDLE_MS: ClassVar[int] = 0
+    """For how long it stays after it was found without a holder and a waiter; 0: until it is deleted."""
+    HAS_IDLE_ROWS: ClassVar[bool] = False
+    """Whether it may have rows or events then."""
 
     def objection(self, config: bytes) -> str:
         """Why a primitive cannot be created with this configuration; empty if it can."""
@@ -260,6 +282,18 @@ class Machine:
         """What live sessions hold here, and then those that wait, in their order. Nothing for types without
         locks or the like."""
         return iter(())
+
+    def keeper(self, view: View) -> int | None:
+        """The session of a holder for which a deletion must wait. It may have ended, and is 0 for a delay
+        that outlasts its session. None if there is no holder."""
+        return None
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether calls wait for a grant, those of ended sessions included. For types with ``IDLE_MS``."""
+        return False
+
+    def draining(self, ctx: Context) -> None:
+        """Called when a deletion begins to wait for the holders."""
 
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Whether a command whose reply may be deferred would have to wait at present. Leaders ask it before

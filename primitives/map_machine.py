@@ -420,6 +420,10 @@ class MapMachine(Machine):
         """Whether the key's lock is taken."""
         return _LOCKS.would_wait(view, args[0])
 
+    def keeper(self, view: View) -> int | None:
+        """The holder of a key's lock."""
+        return _LOCKS.keeper(view)
+
     def claims(self, view: View) -> Iterator[Claim]:
         """The holders of the keys' locks, and those that wait."""
         return _LOCKS.claims(view)

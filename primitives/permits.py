@@ -79,7 +79,7 @@ class Permits:
         if not state.waiting:
             if permits > state.free:
                 state = self._reclaim(ctx, state)
-            if permits <= state.free:
+            if permits <= state.free and ctx.use():
                 ctx.hold()
                 token = self._grant(ctx, ctx.session, permits, 0)
                 self._save(ctx, state._replace(taken=state.taken + permits))
@@ -120,6 +120,9 @@ class Permits:
     def serve(self, ctx: Context, state: PermitsState, looks: int = SLICE_GRANTS) -> None:
         """Grants permits to the first in the line while enough are free, and saves the state. After ``looks``
         requests, a timer continues."""
+        if not ctx.use():
+            self._save(ctx, state)
+            return
         for number in range(looks):
             entry = self._first(ctx, state)
             if entry is None:
@@ -169,6 +172,12 @@ class Permits:
     def would_wait(self, view: View, permits: int) -> bool:
         """Whether a call that takes this many permits would have to wait."""
         return self.state(view).waiting > 0 or permits > self.free(view)
+
+    def keeper(self, view: View) -> int | None:
+        """See :meth:`Machine.keeper`."""
+        for key, _ in view.view(self._grants_table).scan():
+            return int(U64.unpack_from(key)[0])
+        return None
 
     def claims(self, view: View) -> Iterator[tuple[int, bool, int, int]]:
         """The session of each grant, and then of each request in the line, with ``True``, the permits and the

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from quorate.primitives.arguments import BAD_ARGS, bad_op
 from quorate.primitives.claims import Claim
+from quorate.primitives.limits import LOCK_IDLE_MS
 from quorate.primitives.machine import Context, Machine, Result, View
 from quorate.primitives.operations import TOKEN, Boolean, Operation, Operations, Space
 from quorate.primitives.permits import PAGE, Permits
@@ -45,6 +46,8 @@ class ReadWriteLockMachine(Machine):
 
     TYPE = 31
     NAME = "read_write_lock"
+    HOLDS_ONLY = True
+    IDLE_MS = LOCK_IDLE_MS
     OPERATIONS = Operations(
         {
             Op.READ: Operation("READ", _WAIT, deferred=True, space=Space.NEEDED),
@@ -77,6 +80,14 @@ class ReadWriteLockMachine(Machine):
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Whether the lock is taken."""
         return _PERMITS.would_wait(view, ALL if op == Op.WRITE else 1)
+
+    def keeper(self, view: View) -> int | None:
+        """A reader, or the writer."""
+        return _PERMITS.keeper(view)
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether its line has requests."""
+        return _PERMITS.state(view).waiting > 0
 
     def claims(self, view: View) -> Iterator[Claim]:
         """The readers or the writer, and those that wait."""

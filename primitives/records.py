@@ -79,6 +79,17 @@ class SessionOp:
     JOIN: Final = 3
     """``[incarnation]``, with sequence 0: the command's registration takes over the client's row in a slot
     that has moved, or begins one. See ``host/joining.py``."""
+    ATTEND: Final = 4
+    """``[]``: the reply, UNKNOWN_PRIMITIVE, is deferred until the deletion of the command's partition begins.
+    From level 8 on, like the next one."""
+    LET_GO: Final = 5
+    """``[]``: ends the session's holds in the command's partition, if its deletion waits for them. CONDITION:
+    some may be left, so send it again."""
+
+
+WAITED: Final = b"\x01"
+"""From level 8 on, the result of UNKNOWN_PRIMITIVE for a command that waited while its primitive was deleted.
+"""
 
 
 class MoveStep:
@@ -217,6 +228,9 @@ class Query(NamedTuple):
 
 FOLLOWS_MOVES: Final = 1 << 31
 """Set in ``Register.count`` by clients that go on in the new group when a slot moves."""
+LETS_GO: Final = 1 << 30
+"""Set there by clients that send ``SessionOp.ATTEND`` and ``LET_GO``. Any other client lets go of what it
+holds in a pinned primitive by deleting it."""
 
 
 class Register(NamedTuple):

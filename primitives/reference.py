@@ -2,9 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from quorate.primitives.ids import PrimitiveId, SlotId
+
+
+class Resolved(NamedTuple):
+    """The primitive that a name stood for."""
+
+    primitive: PrimitiveId
+    spread: int
+    config: bytes
 
 
 class Reference:
@@ -16,7 +24,7 @@ class Reference:
     it resolves the name.
     """
 
-    __slots__ = ("config", "name", "namespace", "partitions", "primitive", "slots", "spread", "type")
+    __slots__ = ("config", "last", "name", "namespace", "partitions", "primitive", "slots", "spread", "type")
 
     def __init__(
         self, namespace: str, name: str, type: int, partitions: int | None, config: bytes | None
@@ -30,5 +38,8 @@ class Reference:
         """Its id, or None before the name is resolved."""
         self.spread: int | None = None
         """Its number of partitions, 0 if pinned, or None before the name is resolved."""
+        self.last: Resolved | None = None
+        """The primitive that the name was last resolved to. It stays when that is deleted, since grants may
+        still belong to it."""
         self.slots: list[SlotId | None] = []
         """The slots of its partitions; None for those not needed yet."""

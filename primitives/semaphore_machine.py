@@ -43,6 +43,9 @@ PERMITS_MAX: Final = INT_MAX // 2
 """The sum of what is taken and a request must fit into 64 bits."""
 PERMITS: Final = Number("permits", 1, PERMITS_MAX)
 _PERMITS: Final = Permits(1)
+_DRAINS: Final[Result] = (
+    Code.OVERLOADED, b"the semaphore was deleted, and its holders have not let go yet: try again later"
+)  # fmt: skip
 
 
 class SemaphoreMachine(Machine):
@@ -50,6 +53,7 @@ class SemaphoreMachine(Machine):
 
     TYPE = 30
     NAME = "semaphore"
+    HOLDS_ONLY = True
     OPERATIONS = Operations(
         {
             Op.ACQUIRE: Operation("ACQUIRE", PERMITS, deferred=True, space=Space.NEEDED),
@@ -73,6 +77,8 @@ class SemaphoreMachine(Machine):
         if not within(args[0], 1, PERMITS_MAX):
             return BAD_ARGS
         if op == Op.RESIZE:
+            if not ctx.use():
+                return _DRAINS
             _PERMITS.resize(ctx, args[0])
             return OK
         return _PERMITS.acquire(ctx, args[0], wait=op == Op.ACQUIRE)
@@ -91,6 +97,10 @@ class SemaphoreMachine(Machine):
     def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
         """Whether too few permits are free."""
         return _PERMITS.would_wait(view, args[0])
+
+    def keeper(self, view: View) -> int | None:
+        """A session with permits."""
+        return _PERMITS.keeper(view)
 
     def claims(self, view: View) -> Iterator[Claim]:
         """The sessions with permits, and those that wait for some."""

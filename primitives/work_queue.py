@@ -484,7 +484,8 @@ class WorkQueue(WatchedHandle):
                 raise self._port.gathering.step.unmet()
             if held:
                 answer = await self._port.command(self._ref, Op.COMPLETE_MANY, args, carry_on=True)
-                for task, is_completed in zip(held.values(), answer.result, strict=True):
+                completed = answer.result or bytes(len(held))  # A deleted queue answers nothing.
+                for task, is_completed in zip(held.values(), completed, strict=True):
                     task._is_taken = not is_completed
                     if is_completed and answer.code != Code.OK:  # Its transaction has not taken effect.
                         task._undo_release()

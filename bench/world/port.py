@@ -56,6 +56,11 @@ class SimLease:
     def state(self) -> str:
         return self._lease.clock.state(self._owner.now_ms())
 
+    @property
+    def is_deleted(self) -> bool:
+        """Simulated clients are not told of deletions."""
+        return False
+
     def remaining(self) -> float:
         return self._lease.clock.remaining_ms(self._owner.now_ms()) / 1000
 

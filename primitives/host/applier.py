@@ -16,10 +16,12 @@ from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.comparing import Comparing
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.deleting import Deleting
+from quorate.primitives.host.draining import Draining
 from quorate.primitives.host.ending import Ending
 from quorate.primitives.host.execution import FAILED, Execution
 from quorate.primitives.host.export import SlotExport
 from quorate.primitives.host.history import HISTORY_LIMITS, Histories, History, HistoryLimits
+from quorate.primitives.host.idling import Idling
 from quorate.primitives.host.inspection import Inspection
 from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.joining import join
@@ -30,6 +32,7 @@ from quorate.primitives.host.layout import (
     TARGET,
     HostTable,
     HostTimer,
+    Mark,
     after,
     host_prefix,
 )
@@ -180,16 +183,21 @@ class Applier:
         self._execution: Final = Execution(
             self._context, self._tables, self._sessions, self._histories, self.comparing
         )
-        transactions = Transactions(self._execution, self._instances, self._tables)
-        self._commands: Final = Commands(
-            self._execution, self._sessions, self._instances, slots, transactions, limits.answers_stored_max
-        )
         self._ending: Final = Ending(
             self._sessions, self._instances, self._tables, limits.rows_a_command_max, self._execution, slots
         )
         self._deleting: Final = Deleting(
             self._execution, self._sessions, self._instances, self._histories, self._tables, self._owned,
             limits.rows_a_command_max,
+        )  # fmt: skip
+        self._draining: Final = Draining(
+            self._execution, self._sessions, self._instances, self._tables, self._deleting
+        )
+        self._idling: Final = Idling(self._execution, self._instances, self._tables, slots)
+        transactions = Transactions(self._execution, self._instances, self._tables)
+        self._commands: Final = Commands(
+            self._execution, self._sessions, self._instances, slots, transactions, self._draining,
+            limits.answers_stored_max,
         )  # fmt: skip
         self.deletions: Final = self._deleting.due
         """Primitives whose deletion must continue, with their partitions. The group's leader removes them.
@@ -265,6 +273,12 @@ class Applier:
     def knows(self, slot: int, primitive: PrimitiveId, partition: int) -> bool:
         """Returns whether the group has that partition."""
         return self._instances.find((slot, primitive, partition)) is not None
+
+    def is_idle(self, slot: int, primitive: PrimitiveId, partition: int) -> bool:
+        """Returns whether the group is going to remove that partition, unless it is used or opened again."""
+        instance = self._instances.find((slot, primitive, partition))
+        mark = None if instance is None or not instance.machine.IDLE_MS else self._context.mark_of(instance)
+        return mark is not None and mark[0] == Mark.IDLE
 
     def machine_version(self, slot: int, primitive: PrimitiveId, partition: int) -> tuple[str, int]:
         """Returns what :meth:`Machine.running` does."""
@@ -440,7 +454,8 @@ class Applier:
         else:
             log_time_ms = time_of_entry(data)
         context = self._context
-        if level_of_entry(data) > context.level_carried:
+        former_level = context.level_carried
+        if level_of_entry(data) > former_level:
             context.level_carried = level_of_entry(data)
         context.level = context.level_carried or self._levels.former
         if log_time_ms > self.log_time_ms:
@@ -462,6 +477,10 @@ class Applier:
                 answers.append(self._move(record))
             else:
                 answers.append(appliers[type(record)](record))
+            if context.draining:
+                self._draining.finish()
+        if former_level < LEVEL_OF_HOLDS <= context.level_carried:
+            self._idling.begin_survey()
         return applied
 
     def flush(self, sink: Sink) -> None:
@@ -619,6 +638,12 @@ class Applier:
             self.comparing.timer(payload)
         elif kind in (HostTimer.DROP, HostTimer.DELETION):
             self._deleting.timer(payload)
+        elif kind == HostTimer.DRAIN:
+            self._draining.timer(payload)
+        elif kind == HostTimer.IDLE:
+            self._idling.timer(payload)
+        elif kind == HostTimer.SURVEY:
+            self._idling.survey(payload[1:])
         else:
             self._fire_session(kind, payload)
 
@@ -678,12 +703,17 @@ class Applier:
         key = (slot, record.primitive, record.partition)
         present = self._instances.find(key)
         if present is not None:
+            if self.is_idle(*key):  # A node serves a watch of it.
+                self._context.begin(present, 0, 0)
+                self._context.use()
             return self._refusal(Code.OK if present.type == record.type else Code.TYPE_MISMATCH)
         if self.deleted_behind(slot, record.asked):
             return self._refusal(Code.UNKNOWN_PRIMITIVE)
         machine = self._context.machine(record.type) if record.type > Type.SYSTEM else None
         if machine is None or record.primitive.slot == GROUP_SLOT or not record.primitive.revision:
             return self._refusal(Code.BAD_REQUEST)
+        if machine.IDLE_MS and slot == record.primitive.slot and self._context.level >= LEVEL_OF_HOLDS:
+            return self._refusal(Code.UNKNOWN_PRIMITIVE)  # It was opened with its name, and removed since.
         if self._context.level >= LEVEL_OF_SUCCESSION:
             self.raise_revision(record.primitive.revision)
         instance = self._instances.make(key, machine, record.type, record.config)

@@ -7,6 +7,10 @@ their own groups when they are first used.
 A pinned primitive is deleted with its name, in one command. A partitioned one is marked as ``deleting`` until
 the group of each partition has logged the deletion (see ``shards/jobs/deletions.py``). Then the name is free,
 and the deferred replies are sent. A command that creates the name meanwhile waits for that, too.
+
+A pinned primitive in which something is held is marked, too, while it drains (see ``draining.py``). Its
+holders may have to look its name up to release it, so a command that would accept it as it is gets its id. If
+it has only holders, the deletion is answered at once, and lookups and listings no longer show the name.
 """
 
 from __future__ import annotations
@@ -29,7 +33,7 @@ from quorate.primitives.limits import (
     PARTITIONS_DEFAULT,
     PARTITIONS_MAX,
 )
-from quorate.primitives.machine import OK, CatalogContext, Context, Machine, Result, TableView, View
+from quorate.primitives.machine import OK, CatalogContext, Context, Machine, Result, View
 from quorate.primitives.records import U32, U64, Query, Read, Type
 from quorate.primitives.together import SEPARATOR, check_full_name, shown_name
 
@@ -51,7 +55,7 @@ _ROW: Final = struct.Struct(">QBH")
 _DELETING: Final = 0x8000
 """Added to the partitions while the primitive is being deleted."""
 _LISTED: Final = struct.Struct(">HQBH")
-"""The slot, then as in ``_ROW``."""
+"""The slot, then as in ``_ROW``. Only a pinned primitive has ``_DELETING`` here."""
 _NEXT: Final = struct.Struct(">H")
 _WAITER_BYTES: Final = 18
 _BEGAN: Final = 0
@@ -124,7 +128,14 @@ def decode_found(data: bytes) -> Found:
 
 def listed_row(slot: int, found: Found) -> bytes:
     """Encodes the row of a name in the group's table of all names."""
-    return _LISTED.pack(slot, found.revision, found.type, found.partitions)
+    drains = found.deleting and not found.partitions
+    return _LISTED.pack(slot, found.revision, found.type, _DELETING if drains else found.partitions)
+
+
+def decode_listed_row(row: bytes) -> tuple[int, int, int, int]:
+    """Decodes what :func:`listed_row` returned: slot, revision, type and partitions."""
+    slot, revision, type, partitions = _LISTED.unpack(row)
+    return slot, revision, type, partitions
 
 
 def decode_listed(data: bytes) -> tuple[list[Listed], str]:
@@ -205,6 +216,8 @@ class CatalogMachine(Machine):
             if isinstance(key, str):
                 return Code.BAD_REQUEST, key.encode(errors="replace")
             row = names.get(key)
+            if row is not None and _is_hidden(cast(CatalogContext, view), decode_found(row)):
+                row = None
         elif op == CatalogOp.LOOKUP_ID or op == CatalogOp.NAME:
             if len(args) != 1 or type(args[0]) is not int or not 0 <= args[0] < 1 << 64:
                 return Code.BAD_REQUEST, _FORM
@@ -215,7 +228,7 @@ class CatalogMachine(Machine):
             if row is not None and decode_found(row).deleting:
                 row = None
         elif op == CatalogOp.LIST:
-            return _list(cast(CatalogContext, view).group_names(), args)
+            return _list(cast(CatalogContext, view), args)
         else:
             return Code.BAD_REQUEST, b"unknown operation"
         return (Code.CONDITION, b"") if row is None else (Code.OK, row)
@@ -229,6 +242,22 @@ class CatalogMachine(Machine):
                     waiters.delete(key)
                     break
         return OK
+
+    def forget(self, ctx: CatalogContext, revision: Revision) -> None:
+        """Frees the name of a primitive that the host removes because it is idle."""
+        key = ctx.table(IDS).get(U64.pack(revision))
+        if key is not None:
+            _forget(ctx, key, revision)
+
+    def drained(self, ctx: CatalogContext, revision: Revision) -> Result:
+        """Deletes a primitive whose holders have let go, if it is pinned; see :meth:`freed`. CONDITION: it is
+        partitioned."""
+        key = ctx.table(IDS).get(U64.pack(revision))
+        row = None if key is None else ctx.table(NAMES).get(key)
+        if row is None or decode_found(row).partitions:
+            return Code.CONDITION, b""
+        ctx.close(revision)
+        return self.freed(ctx, revision)
 
     def freed(self, ctx: CatalogContext, revision: Revision) -> Result:
         """Frees the name of a primitive whose partitions are all deleted, and answers the commands that
@@ -289,6 +318,9 @@ class CatalogMachine(Machine):
             return _make(ctx, key, Found(ctx.revision, type_, partitions, body))
         found = decode_found(row)
         if found.deleting:
+            is_same = not has_config or (found.partitions, found.config) == (partitions, body)
+            if not found.partitions and found.type == type_ and is_same:
+                return Code.OK, encode_found(found._replace(deleting=False))
             packed = pack(args)
             return _wait(ctx, found, _CREATES, _NEXT.pack(len(packed)) + packed + body)
         if found.type != type_:
@@ -304,22 +336,26 @@ class CatalogMachine(Machine):
         if isinstance(key, str):
             return Code.BAD_REQUEST, key.encode(errors="replace")
         row = ctx.table(NAMES).get(key)
-        if row is None:
+        if row is None or _is_hidden(ctx, decode_found(row)):
             return Code.CONDITION, b""
         found = decode_found(row)
         if found.type != args[2]:
             return _mismatch(ctx, args[1], found.type, args[2])
         if found.deleting:
             return _wait(ctx, found, _WAITS)
-        if not found.partitions:
+        if not found.partitions and not ctx.drain(found.revision):
             _forget(ctx, key, found.revision)
             remains = ctx.close(found.revision)
             if remains and ctx.level >= _LEVEL_OF_REMAINS:
                 ctx.table(REMAINS).put(bytes((found.type,)) + key, remains)
             return OK
-        ctx.table(NAMES).put(key, encode_found(found._replace(deleting=True)))
-        ctx.delete(found.revision, found.partitions)
-        return _wait(ctx, found, _BEGAN)
+        found = found._replace(deleting=True)
+        ctx.table(NAMES).put(key, encode_found(found))
+        if found.partitions:
+            ctx.delete(found.revision, found.partitions)
+        else:
+            ctx.group_names().put(key, listed_row(ctx.slot, found))
+        return OK if _is_hidden(ctx, found) else _wait(ctx, found, _BEGAN)
 
 
 _FORM: Final = b"not of the operation's form"
@@ -357,6 +393,11 @@ def _make(ctx: CatalogContext, key: bytes, found: Found) -> Result:
     return Code.OK, row
 
 
+def _is_hidden(ctx: CatalogContext, found: Found) -> bool:
+    """Whether the primitive's deletion is answered, although it still drains."""
+    return found.deleting and not found.partitions and ctx.holds_only(found.type)
+
+
 def _forget(ctx: CatalogContext, key: bytes, revision: Revision) -> None:
     ctx.table(NAMES).delete(key)
     ctx.table(IDS).delete(U64.pack(revision))
@@ -383,7 +424,7 @@ def mismatch_text(name: str, found: str, asked: str) -> str:
     return f"{shown_name(name)} exists as {indefinite(found)}, not as {indefinite(asked)}"
 
 
-def _list(names: TableView, args: list[Any]) -> Result:
+def _list(ctx: CatalogContext, args: list[Any]) -> Result:
     if [type(item) for item in args] != [str, str, str, int, int] or args[3] < 1:
         return Code.BAD_REQUEST, _FORM
     namespace, prefix, behind, limit, wanted_type = args
@@ -393,14 +434,15 @@ def _list(names: TableView, args: list[Any]) -> Result:
     rows: list[bytes] = []
     size = 0
     following = last = b""
-    for passed, (key, row) in enumerate(names.scan(start, after(wanted))):
+    for passed, (key, row) in enumerate(ctx.group_names().scan(start, after(wanted))):
         if passed >= PAGE_ROWS_MAX or len(rows) >= limit or size > PAGE_BYTES_MAX:
             following = last
             break
         last = key[len(space) :]
         slot, revision, type_, partitions = _LISTED.unpack(row)
-        if not wanted_type or type_ == wanted_type:
-            listed = pack([last.decode(), slot, revision, type_, partitions])
+        is_hidden = partitions == _DELETING and ctx.holds_only(type_)
+        if not is_hidden and (not wanted_type or type_ == wanted_type):
+            listed = pack([last.decode(), slot, revision, type_, partitions & ~_DELETING])
             rows.append(U32.pack(len(listed)) + listed)
             size += len(listed)
     return Code.OK, b"".join((_NEXT.pack(len(following)), following, *rows))

@@ -8,9 +8,11 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.context import PLAIN, WAITER
 from quorate.primitives.host.deduplication import DeduplicationTable, Target
+from quorate.primitives.host.draining import Draining
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instance, Instances
-from quorate.primitives.host.levels import LEVEL_OF_TRANSACTIONS
+from quorate.primitives.host.layout import ATTENDED
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.transactions import Transactions
@@ -31,14 +33,15 @@ from quorate.primitives.transaction_records import APPLIED
 class Commands:
     """Applies commands."""
 
-    __slots__ = ("_alive", "_answers_stored_max", "_epochs", "_execution", "_instances", "_original",
-                 "_sessions", "_transactions")  # fmt: skip
+    __slots__ = ("_alive", "_answers_stored_max", "_draining", "_epochs", "_execution", "_instances",
+                 "_original", "_sessions", "_transactions")  # fmt: skip
 
     def __init__(
         self, execution: Execution, sessions: SessionTable, instances: Instances, slots: Slots,
-        transactions: Transactions, answers_stored_max: int,
+        transactions: Transactions, draining: Draining, answers_stored_max: int,
     ) -> None:  # fmt: skip
         self._transactions: Final = transactions
+        self._draining: Final = draining
         self._execution: Final = execution
         self._sessions: Final = sessions
         self._alive: Final = sessions.alive
@@ -80,6 +83,8 @@ class Commands:
         target = (slot, primitive, partition)
         if type_ == Type.SESSION:
             code, answer = self._session_op(command, dedup)
+            if code == Code.PENDING:
+                target = (slot, primitive, partition | ATTENDED)
         else:
             instance = self._instances.find(target)
             if instance is None or instance.type != type_:
@@ -199,6 +204,10 @@ class Commands:
         if command.op == SessionOp.NOOP:
             return Code.OK, self._refusal(Code.OK)
         args = command.args
+        is_of_holder = command.op == SessionOp.ATTEND or command.op == SessionOp.LET_GO
+        if is_of_holder and not args and self._execution.context.level >= LEVEL_OF_HOLDS:
+            key = (command.slot, command.primitive, command.partition)
+            return self._draining.command(command.op, key, dedup.session, command.sequence)
         if command.op != SessionOp.WITHDRAW or len(args) != 1 or type(args[0]) is not int:
             return Code.BAD_REQUEST, self._refusal(Code.BAD_REQUEST)
         return self._withdraw(args[0], command.sequence, dedup)

@@ -19,13 +19,25 @@ from quorate.primitives.host.history import (
     value_of,
 )
 from quorate.primitives.host.instances import Instance, Instances
-from quorate.primitives.host.layout import GROUP_NAMES, HOST_TARGET, HostTable, deletion_payload, drop_payload
+from quorate.primitives.host.layout import (
+    GROUP_NAMES,
+    HOST_TARGET,
+    OF_TARGET,
+    TARGET,
+    HostTable,
+    HostTimer,
+    Mark,
+    deletion_payload,
+    drop_payload,
+)
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import MovedSlot, Slots
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.limits import LOOK_MS
 from quorate.primitives.machine import CatalogContext, Machine, Result, Table, TableView
-from quorate.primitives.records import ANSWER_HEADER, U64, encode_answer
+from quorate.primitives.records import ANSWER_HEADER, LETS_GO, U64, encode_answer
 from quorate.primitives.watch import EventKind
 
 WAITER: Final = struct.Struct(">QHQ")
@@ -61,6 +73,7 @@ class HostContext(CatalogContext):
         "_stamp",
         "_tables",
         "at_once",
+        "draining",
         "emitted",
         "group_time_ms",
         "holds_closing",
@@ -116,6 +129,8 @@ class HostContext(CatalogContext):
         """Deferred replies: waiters with their answers."""
         self.emitted: list[Emitted] = []
         """Emitted events, whose rows are already written."""
+        self.draining: list[tuple[int, PrimitiveId, int]] = []
+        """Draining partitions whose last hold the present record may have ended."""
 
     def enter(self, moved: MovedSlot | None) -> None:
         """Changes to the time, the timers and the sessions of a slot that came from another group, or to
@@ -297,6 +312,38 @@ class HostContext(CatalogContext):
         elif row is not None:
             table.delete(key)
 
+    def use(self) -> bool:
+        if self.level < LEVEL_OF_HOLDS:
+            return True
+        instance = self._here
+        mark = self.mark_of(instance)
+        if mark is None:
+            return True
+        if mark[0] == Mark.DRAINING:
+            self.draining.append(instance.key)
+            return False
+        if mark[0] == Mark.IDLE:
+            self.timers.disarm(mark[1:])
+        self.set_mark(instance, None)
+        self.look_later(instance.target)
+        return True
+
+    def mark_of(self, instance: Instance) -> bytes | None:
+        """Returns the partition's row in ``HostTable.MARK``, if it has one."""
+        return self._instances.slot_table(instance.key[0], HostTable.MARK).get(instance.target)
+
+    def set_mark(self, instance: Instance, mark: bytes | None) -> None:
+        """Sets that row, or removes it."""
+        marks = self._instances.slot_table(instance.key[0], HostTable.MARK)
+        if mark is None:
+            marks.delete(instance.target)
+        else:
+            marks.put(instance.target, mark)
+
+    def look_later(self, target: bytes) -> None:
+        """Arms the timer that checks whether a primitive is idle; see ``idling.py``."""
+        self.timers.arm(self.log_time_ms + LOOK_MS, HOST_TARGET, OF_TARGET.pack(HostTimer.IDLE, 0, target))
+
     @property
     def slot(self) -> SlotId:
         return SlotId(self._here.key[0])
@@ -328,6 +375,8 @@ class HostContext(CatalogContext):
             raise ValueError("an unknown type")
         slot = SlotId(self._here.key[0])
         self.open_partition((slot, PrimitiveId(slot, self.revision), 0), machine, config, remains)
+        if machine.IDLE_MS and self.level >= LEVEL_OF_HOLDS:
+            self.look_later(TARGET.pack(slot, slot, self.revision, 0))
 
     @contextmanager
     def _inside(self, instance: Instance) -> Iterator[None]:
@@ -350,6 +399,32 @@ class HostContext(CatalogContext):
             for left in remains:
                 machine.inherit(self, left)
 
+    def holds_only(self, type: int) -> bool:
+        machine = self.machine(type)
+        return machine is not None and machine.HOLDS_ONLY
+
+    def drain(self, revision: Revision) -> bool:
+        slot = self.slot
+        return self.drain_partition((slot, PrimitiveId(slot, revision), 0))
+
+    def drain_partition(self, key: tuple[int, PrimitiveId, int]) -> bool:
+        """Returns whether something is held in a partition, and then has it drain; see ``draining.py``."""
+        instance = self._instances.find(key)
+        if instance is None or self.level < LEVEL_OF_HOLDS:
+            return False
+        with self._inside(instance):
+            if instance.machine.keeper(self) is None:
+                return False
+            mark = self.mark_of(instance)
+            if mark is None or mark[0] != Mark.DRAINING:
+                self.set_mark(instance, bytes((Mark.DRAINING,)) + U64.pack(self.log_time_ms))
+                payload = OF_TARGET.pack(HostTimer.DRAIN, 0, instance.target)
+                self.timers.arm(self.log_time_ms, HOST_TARGET, payload)
+                instance.machine.draining(self)
+            if self.session and not self._alive[self.session].count & LETS_GO:
+                instance.machine.session_ended(self, self.session)
+        return True
+
     def close(self, revision: Revision) -> bytes:
         slot = self.slot
         key = (slot, PrimitiveId(slot, revision), 0)
@@ -371,6 +446,8 @@ class HostContext(CatalogContext):
             return
         with self._inside(instance):
             self.emit(EventKind.DELETED, b"")
+        if self.level >= LEVEL_OF_HOLDS and self.mark_of(instance) is not None:
+            self.set_mark(instance, None)
         self._instances.close(key)
         self.timers.arm(self.log_time_ms, HOST_TARGET, drop_payload(instance.target))
 

@@ -5,7 +5,8 @@ commands of timers, answer its deferred commands, remove the holds of sessions, 
 payload of the timer has the position. Timers of the partition itself that fire later have no effect.
 
 Calls that wait for a deleted primitive, such as a lock, go on like any write to a name that does not exist:
-they create it anew. The former holder learns of that when it releases. Fencing tokens still grow.
+they create it anew, with the settings that it had. Fencing tokens still grow. From level 8 on, a partition in
+which something is held is deleted only when its holders have let go; see ``draining.py``.
 """
 
 from __future__ import annotations
@@ -16,24 +17,26 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import IDS, CatalogMachine
-from quorate.primitives.host.context import HOLDER, WAITER
+from quorate.primitives.host.context import HOLDER, WAITER, HostContext
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.execution import FAILED, FAILED_TEXT, Execution
 from quorate.primitives.host.history import Histories
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import (
+    ATTENDED,
     DELETION,
-    DROP,
     HOST_TARGET,
-    TARGET,
+    OF_TARGET,
     HostTable,
     HostTimer,
     table_prefix,
+    target_of,
 )
+from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
-from quorate.primitives.records import U64, Delete, FinishDeletion, encode_answer
+from quorate.primitives.records import U64, WAITED, Delete, FinishDeletion, encode_answer
 
 RETRY_MS: Final = 1000
 """How often the group's leader is reminded of an unfinished deletion, in log time."""
@@ -71,7 +74,8 @@ class Deleting:
         replicated."""
 
     def delete(self, record: Delete) -> bytes:
-        """Deletes a partition. From now on requests for it are answered that it does not exist."""
+        """Deletes a partition. From now on requests for it are answered that it does not exist. CONDITION:
+        it drains, so ask again."""
         context = self._execution.context
         slot, primitive, partition = record
         if slot not in self._owned:
@@ -79,10 +83,25 @@ class Deleting:
         catalog = self._instances.find((slot, CATALOG_ID, 0))
         if catalog is None or primitive == CATALOG_ID or primitive.slot == GROUP_SLOT:
             return encode_answer(Code.BAD_REQUEST, context.revision)
-        done = self._execution.run(
-            catalog, 0, 0, lambda ctx: ctx.close_partition((slot, primitive, partition))
-        )
-        return encode_answer(Code.MACHINE_FAILED if done is FAILED else Code.OK, context.revision)
+        code = self._execution.run(catalog, 0, 0, _close_unless_held, (slot, primitive, partition))
+        return encode_answer(Code.MACHINE_FAILED if code is FAILED else code, context.revision)
+
+    def drained(self, instance: Instance) -> None:
+        """Deletes a partition whose holders have let go. That takes a revision: it may create a name."""
+        context = self._execution.context
+        slot, primitive, _ = instance.key
+        catalog = self._instances.find((slot, CATALOG_ID, 0))
+        if catalog is None or not isinstance(catalog.machine, CatalogMachine):
+            return
+        context.revision = Revision(context.revision + 1)
+        machine = catalog.machine
+        if slot == primitive.slot:
+            code, _ = self._execution.execute(catalog, 0, 0, machine.drained, primitive.revision)
+            self._execution.settle()
+            if code == Code.OK:
+                self._resume(catalog, machine, primitive.revision)
+                return
+        self._execution.run(catalog, 0, 0, _close_unless_held, instance.key)
 
     def deleted(self, record: FinishDeletion) -> bytes:
         """Frees the name of a primitive whose partitions are all deleted. The next one of that name begins
@@ -136,12 +155,11 @@ class Deleting:
         """Does the slice that the payload describes. Returns the payload of the next one, or None when
         nothing is left.
         """
-        _, phase, packed = DROP.unpack_from(payload)
-        slot, primitive_slot, revision, partition = TARGET.unpack(packed)
-        key = (slot, PrimitiveId(SlotId(primitive_slot), Revision(revision)), partition)
-        cursor = payload[DROP.size :]
+        _, phase, packed = OF_TARGET.unpack_from(payload)
+        key = target_of(packed)
+        cursor = payload[OF_TARGET.size :]
         if phase == _WAITERS:
-            following = self._waiters(key, cursor)
+            following = self.dismiss(key, cursor)
         elif phase == _HOLDINGS:
             following = self._holdings(key, cursor)
         elif phase == _ROWS:
@@ -150,13 +168,16 @@ class Deleting:
             following = self._history(key, packed, cursor)
         if following is None:
             phase, following = phase + 1, b""
-        return None if phase == _DONE else DROP.pack(HostTimer.DROP, phase, packed) + following
+        return None if phase == _DONE else OF_TARGET.pack(HostTimer.DROP, phase, packed) + following
 
-    def _waiters(self, key: Target, cursor: bytes) -> bytes | None:
-        """Answers the partition's deferred commands: it does not exist any more."""
+    def dismiss(self, key: Target, cursor: bytes) -> bytes | None:
+        """Answers a slice of the deferred commands with that target, and its ATTENDs: the partition does not
+        exist any more. Returns the cursor of the next slice, or None."""
         first = U64.unpack(cursor)[0] if cursor else 0
         context = self._execution.context
-        gone = encode_answer(Code.UNKNOWN_PRIMITIVE, context.revision)
+        result = WAITED if context.level >= LEVEL_OF_HOLDS else b""
+        gone = encode_answer(Code.UNKNOWN_PRIMITIVE, context.revision, result)
+        attended = (key[0], key[1], key[2] | ATTENDED)
         answered = 0
         alive: Mapping[int, Session] = self._sessions.alive
         moved = self._sessions.moved.get(key[0])
@@ -171,7 +192,7 @@ class Deleting:
                 dedup.load_all()
             if dedup is not None and dedup.pending:
                 for sequence, target in dedup.pending.items():
-                    if target == key:
+                    if target in (key, attended):
                         context.resolved.append((WAITER.pack(number, key[0], sequence), gone))
                         answered += 1
         self._execution.settle()
@@ -210,6 +231,13 @@ class Deleting:
             return event_ids[-1]
         self._histories.dropped(history)
         return None
+
+
+def _close_unless_held(context: HostContext, key: Target) -> int:
+    if context.drain_partition(key):
+        return Code.CONDITION
+    context.close_partition(key)
+    return Code.OK
 
 
 def _from(numbers: Iterable[int], first: int) -> Iterator[int]:

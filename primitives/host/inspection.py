@@ -10,7 +10,7 @@ from quorate.primitives.claims import Claim
 from quorate.primitives.host.context import HOLDER, HostContext
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.instances import Instances
-from quorate.primitives.host.layout import GROUP_NAMES, HostTable, after
+from quorate.primitives.host.layout import ATTENDED, GROUP_NAMES, HostTable, after
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
@@ -61,7 +61,8 @@ class Inspection:
     def waiting(self, number: int) -> int:
         """Returns how many commands of a live session wait for an answer, such as that of a lock's holder."""
         session = self._sessions.alive.get(number)
-        return 0 if session is None else sum([len(dedup.pending) for dedup in session.dedups.values()])
+        dedups = [] if session is None else list(session.dedups.values())
+        return sum([target[2] < ATTENDED for dedup in dedups for target in dedup.pending.values()])
 
     def held(self, number: int, ids_max: int) -> list[bytes]:
         """Returns the ids of primitives in which a live session holds something or waits for it, at most

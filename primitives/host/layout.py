@@ -10,7 +10,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from quorate.primitives.ids import GROUP_SLOT, PrimitiveId, Revision
+from quorate.primitives.ids import GROUP_SLOT, PrimitiveId, Revision, SlotId
 
 HOST_ID: Final = PrimitiveId(GROUP_SLOT, Revision(1))
 INTERNAL_ID: Final = PrimitiveId(GROUP_SLOT, Revision(0))
@@ -38,17 +38,40 @@ class HostTimer:
     DELETION: Final = 5
     SWEEP: Final = 6
     COMPARE: Final = 7
+    DRAIN: Final = 8
+    IDLE: Final = 9
+    SURVEY: Final = 10
 
 
-DROP: Final = struct.Struct(">BB14s")
-"""The timer's kind, the step of the removal and the target. The position in that step follows."""
+class Mark:
+    """The first byte of a row in ``HostTable.MARK``. Never renumber."""
+
+    DRAINING: Final = 0
+    """The partition's deletion waits for its holders. The log time at which it began follows."""
+    HELD: Final = 1
+    """Nothing has changed since it was found held."""
+    IDLE: Final = 2
+    """Nothing has changed since it was found idle. The handle of the timer that removes it follows."""
+
+
+ATTENDED: Final = 0x8000
+"""Added to the partition in the target of a deferred ATTEND, which waits for no grant."""
+
+OF_TARGET: Final = struct.Struct(">BB14s")
+"""The kind of a timer for a partition, its step, from 0 on, and the target. A position may follow."""
 DELETION: Final = struct.Struct(">BHQH")
 """The timer's kind, and slot, revision and number of partitions of the deleted primitive."""
 
 
+def target_of(packed: bytes) -> tuple[int, PrimitiveId, int]:
+    """Decodes a :data:`TARGET`."""
+    slot, primitive_slot, revision, partition = TARGET.unpack(packed)
+    return slot, PrimitiveId(SlotId(primitive_slot), Revision(revision)), partition
+
+
 def drop_payload(target: bytes) -> bytes:
     """Returns the payload of the timer that starts to remove the rows of a deleted partition."""
-    return DROP.pack(HostTimer.DROP, 0, target)
+    return OF_TARGET.pack(HostTimer.DROP, 0, target)
 
 
 def deletion_payload(slot: int, revision: int, partitions: int) -> bytes:
@@ -93,6 +116,8 @@ class HostTable:
     """By slot: the move that stages it."""
     DIGEST: Final = 15
     """By target: what ``comparing.py`` knows of a user's machine."""
+    MARK: Final = 16
+    """By target: a :class:`Mark`, from level 8 on."""
 
 
 def timer_slot(row: bytes) -> int:
@@ -101,7 +126,7 @@ def timer_slot(row: bytes) -> int:
     if not row.startswith(HOST_TARGET):
         return row[0] << 8 | row[1]
     kind = row[TARGET.size]
-    if kind == HostTimer.TRIM or kind == HostTimer.DROP or kind == HostTimer.COMPARE:
+    if kind in (HostTimer.TRIM, HostTimer.DROP, HostTimer.COMPARE, HostTimer.DRAIN, HostTimer.IDLE):
         at = TARGET.size + 2
     elif kind == HostTimer.DELETION:
         at = TARGET.size + 1

@@ -77,6 +77,10 @@ _SESSION: Final = Operations({
     SessionOp.WITHDRAW: Operation("WITHDRAW", Number("sequence", 1), space=Space.FREES),
     SessionOp.CANCEL: Operation("CANCEL", space=Space.FREES),
     SessionOp.JOIN: Operation("JOIN", Number("incarnation", 1), space=Space.FREES, level=LEVEL_OF_HOLDS),
+    SessionOp.ATTEND: Operation(
+        "ATTEND", deferred=True, by_holder=True, space=Space.NEEDED, level=LEVEL_OF_HOLDS
+    ),
+    SessionOp.LET_GO: Operation("LET_GO", space=Space.FREES, level=LEVEL_OF_HOLDS),
 }, {})  # fmt: skip
 _CATALOG: Final = Operations({
     CatalogOp.CREATE: _Create(

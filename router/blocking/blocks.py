@@ -34,6 +34,8 @@ class Block:
         self._raises: type[Exception] | None = None
         """How the task's block ends."""
         self._callbacks: list[Callable[[], object]] = []
+        self._is_taken_away = False
+        """Whether another client has ended what the block holds."""
         self.value: Any = None
         """What ``async with`` gave."""
         self.error: Exception | None = None
@@ -51,7 +53,12 @@ class Block:
             async with self._manager as self.value:
                 has_entered = True
                 task_status.started()
-                await self._leaving.wait()
+                try:
+                    await self._leaving.wait()
+                except trio.Cancelled:
+                    if isinstance(self.value, Held) and self.value._is_taken_away:
+                        await self._await_thread()
+                    raise
                 if self._raises is not None:
                     raise self._raises
         except (_Failed, Interrupted):
@@ -62,16 +69,39 @@ class Block:
             self.error = error  # For the thread whose block it is.
         finally:
             self._over.set()
-            if self.is_lost and not self._connection.is_closed:
-                for callback in self._callbacks:
-                    _run_apart(callback)
+            self._tell()
+
+    def _tell(self) -> None:
+        if self.is_lost and not self._connection.is_closed:
+            callbacks, self._callbacks = self._callbacks, []
+            for callback in callbacks:
+                _run_apart(callback)
+
+    async def _await_thread(self) -> None:
+        """Tells the other thread of the loss, and keeps the cancelled block from releasing anything until
+        that thread leaves, or every promise of ``remaining()`` is over."""
+        self._is_taken_away = True
+        self._tell()
+        ended, limit_s = trio.Event(), self._connection.session_timeout
+
+        async def wait(*, task_status: trio.TaskStatus[None]) -> None:  # Closing the client cancels it.
+            task_status.started()
+            try:
+                with trio.move_on_after(limit_s):
+                    await self._leaving.wait()
+            finally:
+                ended.set()
+
+        with trio.CancelScope(shield=True), suppress(ClientClosed):
+            await self._connection.start_task(wait)
+            await ended.wait()
 
     def when_lost(self, callback: Callable[[], object]) -> None:
         """Runs ``callback`` in a new thread when the block ends before it is left, or now if it has ended."""
-        if not self._over.is_set():
-            self._callbacks.append(callback)
-        elif self.is_lost:
+        if self.is_lost:
             _run_apart(callback)
+        elif not self._over.is_set():
+            self._callbacks.append(callback)
 
     async def leave(self, raised: type[BaseException] | None = None) -> None:
         """Leaves the block and waits for its end. Raises the error with which it ended, unless the block of
@@ -91,7 +121,7 @@ class Block:
     @property
     def is_lost(self) -> bool:
         """Whether the block has ended before it was left."""
-        return self.error is not None and not self._leaving.is_set()
+        return (self.error is not None or self._is_taken_away) and not self._leaving.is_set()
 
     async def release(self) -> None:
         """Leaves a block that no thread got."""

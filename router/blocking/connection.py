@@ -290,6 +290,11 @@ class Connection:
             # Leaving the client's block gave an outcome to every call that waited for the cluster.
             tasks.cancel_scope.cancel()
 
+    @property
+    def session_timeout(self) -> float:
+        """The client's session timeout in seconds; 0 if it does not run."""
+        return 0.0 if self._client is None else self._client.driver.core.settings.timeout_ms / 1000
+
     async def start_task(self, run: Callable[..., Awaitable[Any]]) -> None:
         """Starts ``run`` on the connection's thread, and waits until it says that it has started. Raises its
         error if it fails before that, and ``ClientClosed`` if the client is closed."""

@@ -370,9 +370,10 @@ class Handle(Remote):
     def delete(self, *, timeout: float | None = None) -> bool:
         """Deletes the primitive and its contents. Returns whether this call did it.
 
-        Locks and leaderships in it end, and watches raise ``Deleted``. The next write creates a new
-        primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion goes on
-        in the background. Raises TypeMismatch if the name has another type.
+        Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
+        a group waits for that. Watches raise ``Deleted``. The next write creates a new primitive. Partitions
+        are deleted one after the other. If the call is cancelled, the deletion goes on in the background.
+        Raises TypeMismatch if the name has another type.
         """
         return self._call(timeout, "delete")
 

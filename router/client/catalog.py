@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import unicodedata
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
+from quorate.primitives.callers import current_callers
 from quorate.primitives.codec import check_namespace
-from quorate.primitives.errors import Code, Unavailable
+from quorate.primitives.errors import Code, QuorateError, Unavailable
 from quorate.primitives.host.catalog import Listed, decode_listed
 from quorate.primitives.ids import GroupId
+from quorate.primitives.records import SessionOp
 from quorate.primitives.reference import Reference
 from quorate.primitives.registry import names
 from quorate.primitives.together import check_full_name, split_name
@@ -65,8 +67,23 @@ class Catalog:
 
     async def delete(self, ref: Reference) -> bool:
         driver = self._driver
-        answer = await driver.outcome(driver.core.catalog.delete(driver.begin(), ref))
+        call = driver.core.catalog.delete(driver.begin(), ref)
+        places, caller = driver.holds.of((ref.namespace, ref.name)), current_callers()[-1]
+        own = [holder for place in places for holder in place.holders if holder.caller is caller]
+        for holder in own:
+            holder.is_deleting = True
+        try:
+            answer = await driver.outcome(call)
+            for place in places:
+                driver.holds.deleted(place)
+        finally:
+            for holder in own:
+                holder.is_deleting = False
         driver.core.catalog.forget(ref)
+        with suppress(QuorateError):  # The deletion has succeeded, and the client goes on letting go.
+            for place in places:
+                while place.call is not None:  # One more LET_GO is answered behind the one under way.
+                    await driver.outcome(driver.holds.request(driver.begin(), place, SessionOp.LET_GO))
         return answer is not None and answer.code == Code.OK
 
     async def exists(self, namespace: str, name: str) -> bool:

@@ -27,7 +27,7 @@ from quorate.router.certificates import Credentials, Tls, with_environment
 from quorate.router.client.admin import Administrator
 from quorate.router.client.catalog import Catalog, Listing
 from quorate.router.client.driver import ClientDriver, StateFeed, boottime_ms
-from quorate.router.client.leases import HeldLease
+from quorate.router.client.holds import HeldPartition, Place
 from quorate.router.client.namespaces import Namespace, Namespaces
 from quorate.router.client.openers import Openers
 from quorate.router.client.outages import Tell, log_outage
@@ -490,21 +490,21 @@ class Client(Openers):
         """
         return self._driver.clock() / 1000
 
-    def lease(self, ref: Reference, *, partition: int = 0) -> HeldLease:
+    def lease(self, ref: Reference, *, partition: int = 0) -> HeldPartition:
         """The lease that covers a partition, wherever that moves. Raises ``SessionLost`` if there is none.
 
         :meta private:
         """
-        if ref.primitive is None or ref.spread is None:
+        if ref.last is None:
             raise SessionLost("nothing is held: this client has not used the primitive")
         shard_map = self._map()
-        slot = ref.primitive.slot
-        if ref.spread:
-            slot = slot_of_partition(shard_map.salt, ref.primitive, partition)
+        primitive, spread, _ = ref.last
+        slot = slot_of_partition(shard_map.salt, primitive, partition) if spread else primitive.slot
         lease = self._core.slot_lease(slot)
         if lease is None:
             raise SessionLost("there is no lease with the primitive's group")
-        return HeldLease(lease, self._driver.clock, self._driver.guards)
+        place = Place((ref.namespace, ref.name), slot, primitive, partition, lease)
+        return HeldPartition(self._driver.holds, place, self._driver.clock, self._driver.guards)
 
     def _map(self) -> ShardMap:
         shard_map = self._core.shard_map

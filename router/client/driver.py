@@ -32,6 +32,7 @@ from quorate.primitives.errors import (
 )
 from quorate.primitives.records import Answer
 from quorate.router.client.deliveries import DELIVERY
+from quorate.router.client.holds import Holds
 from quorate.router.client.leases import Guards
 from quorate.router.client.outages import Outages, Tell
 from quorate.router.interrupts import uninterrupted
@@ -137,6 +138,7 @@ class ClientDriver(ABC):
         """Whether the pump was woken to end the session."""
         self._watchers: set[Watcher] = set()
         self._outages: Final = Outages(tell)
+        self.holds: Final = Holds(self)
 
     # --- What each event loop does in its own way -----------------------------------------------------
 
@@ -278,7 +280,10 @@ class ClientDriver(ABC):
     def _poll(self) -> int:
         """Polls the core and carries out what it returns. Returns the time of the next poll."""
         self.pass_ms = self._unsent = 0
-        out = self.core.poll(self.clock())
+        now_ms, holds = self.clock(), self.holds
+        if now_ms >= holds.tick_ms:
+            holds.tick(now_ms)
+        out = self.core.poll(now_ms)
         self._send(out.frames)
         taken, finish = self._waiting.pop, self._finish
         for call in out.finished:
@@ -295,7 +300,7 @@ class ClientDriver(ABC):
             self._fail_all(self.core.denied)
         if out.close or out.dial or out.lost or self._poll_waiters or self.feeds:
             self._handle_rare_events(out)
-        return out.wake_ms
+        return min(out.wake_ms, holds.tick_ms)
 
     def _fail_all(self, denial: PermissionDenied) -> None:
         """Fails everything that waits, because the cluster does not serve this client. A command that was
@@ -355,6 +360,7 @@ class ClientDriver(ABC):
     async def leave(self) -> None:
         """Ends the session, in at most ``LEAVE_SECONDS``. Calls that still wait fail."""
         self._closed = self._closed or CLOSED
+        self.holds.close()
         try:
             with anyio.move_on_after(LEAVE_SECONDS, shield=True):
                 with anyio.move_on_after(WITHDRAW_ALL_SECONDS):

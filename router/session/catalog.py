@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from quorate.primitives.codec import pack
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.ids import GROUP_SLOT, GroupId, SlotId
-from quorate.primitives.records import Type
+from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
+from quorate.primitives.records import SessionOp, Type
 from quorate.primitives.reference import Reference
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
 from quorate.router.session.dispatcher import Dispatcher
@@ -38,6 +38,13 @@ class CatalogRequests:
         Raises Overloaded if too many calls are under way."""
         call = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.TRANSACT, NO_ARGUMENTS, body)
         call.slot, call.deferred, call.is_alone, call.token = SlotId(slot), grants, True, token
+        return self._dispatcher.start(now_ms, self._dispatcher.admit(call))
+
+    def of_holder(self, now_ms: int, op: int, slot: int, primitive: PrimitiveId, partition: int) -> Call:
+        """Starts a ``SessionOp.ATTEND`` or ``LET_GO``. Raises Overloaded if too many calls are under way."""
+        call = Call(CallKind.COMMAND, Type.SESSION, op, NO_ARGUMENTS, b"")
+        call.slot, call.primitive, call.partition = SlotId(slot), primitive, partition
+        call.deferred, call.carry_on = op == SessionOp.ATTEND, op == SessionOp.LET_GO
         return self._dispatcher.start(now_ms, self._dispatcher.admit(call))
 
     def lookup(self, now_ms: int, namespace: str, name: str, *, token: Any = None) -> Call:

@@ -24,7 +24,7 @@ from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.position import Position
 from quorate.primitives.records import U32, Answer, Read
 from quorate.primitives.reference import Reference
-from quorate.router.connection import MOVES
+from quorate.router.connection import JOINS, MOVES
 from quorate.router.frames import AnswerReader, FrameKind, NoFrame, decode_control
 from quorate.router.session.calls import Call, CallKind, SessionContext, error_of
 from quorate.router.session.catalog import CatalogRequests
@@ -239,6 +239,18 @@ class SessionCore:
     def is_connected(self) -> bool:
         """Whether any node is connected."""
         return bool(self._routes.nodes)
+
+    @property
+    def has_level_of_holds(self) -> bool:
+        """Whether the cluster is known to have level 8."""
+        return self._context.can_join
+
+    def ask_level(self, now_ms: int) -> None:
+        """Asks a connected node for the cluster's level, which comes with the shard map."""
+        for link in self._routes.nodes.values():
+            if not link.is_silent and JOINS in link.protocol.negotiated.features:
+                self._connections.request_map(now_ms, link, known=True)
+                return
 
     def lease(self, group: int) -> LeaseClock | None:
         """The lease of the client's own registration with a group."""

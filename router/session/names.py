@@ -23,8 +23,8 @@ from quorate.primitives.errors import (
 from quorate.primitives.host.catalog import CatalogOp, Found, create_arguments, decode_found, mismatch_text
 from quorate.primitives.ids import PrimitiveId, SlotId
 from quorate.primitives.limits import PARTITIONS_DEFAULT
-from quorate.primitives.records import U64, Answer, Type
-from quorate.primitives.reference import Reference
+from quorate.primitives.records import U64, WAITED, Answer, Type
+from quorate.primitives.reference import Reference, Resolved
 from quorate.primitives.registry import handle, names
 from quorate.primitives.together import shown_name
 from quorate.router.session.calls import Call, CallKind, CallQueue, SessionContext
@@ -34,12 +34,13 @@ from quorate.router.slots import partition_of_key, slot_of_name, slot_of_partiti
 RESOLUTIONS_MAX: Final = 8
 """How often a call's name is looked up again because its primitive was deleted meanwhile."""
 _RESOLVED: Final = Answer(Code.OK, 0, b"")  # type: ignore[arg-type]  # no revision: nothing was asked
+_NOT_HELD: Final = _RESOLVED._replace(code=Code.CONDITION)
 
 
 class NameEntry:
     """A name, and the calls that wait for its resolution."""
 
-    __slots__ = ("absent_up_to", "differs", "found", "key", "request", "slot", "waiting")
+    __slots__ = ("absent_up_to", "differs", "former", "found", "key", "request", "slot", "waiting")
 
     def __init__(self, key: tuple[str, str], slot: SlotId) -> None:
         self.key: Final = key
@@ -53,6 +54,8 @@ class NameEntry:
         self.differs = False
         """Whether the catalog has just refused a call's configuration. Then the name is looked up, so that
         the error can name both."""
+        self.former: Resolved | None = None
+        """The name's deleted primitive, if calls waited for it. They create the name with its settings."""
 
 
 class NameResolver:
@@ -78,14 +81,22 @@ class NameResolver:
             return self._to_catalog(call, shard_map)
         if ref.primitive is not None and ref.spread is not None:
             return self._set_slot(call, ref, ref.primitive, ref.spread)
-        key = (ref.namespace, ref.name)
-        entry = self._entries.get(key)
-        if entry is None:
-            entry = self._entries[key] = NameEntry(key, slot_of_name(shard_map.salt, *key))
-            self._evict()
+        last = ref.last
+        if call.carry_on and last is not None and not call.resolutions:  # It releases a grant of that one.
+            return self._set_slot(call, ref, last.primitive, last.spread)
+        entry = self._entry(ref, shard_map)
         self._order = call.order = self._order + 1
         entry.waiting.push(call)
         return self._advance(entry)
+
+    def _entry(self, ref: Reference, shard_map: ShardMap) -> NameEntry:
+        key = (ref.namespace, ref.name)
+        entry = self._entries.get(key)
+        if entry is None:
+            self._evict()
+            self._evict()  # So the cache shrinks again after more names were in use than it keeps.
+            entry = self._entries[key] = NameEntry(key, slot_of_name(shard_map.salt, *key))
+        return entry
 
     def _to_catalog(self, call: Call, shard_map: ShardMap) -> list[Call]:
         """Handles a call to a catalog, or one that waits only for the shard map."""
@@ -115,7 +126,7 @@ class NameResolver:
 
     def _evict(self) -> None:
         entries = self._entries
-        if len(entries) > self._context.settings.names_max:
+        if len(entries) >= self._context.settings.names_max:
             oldest = next(iter(entries.values()))
             if len(oldest.waiting) or oldest.request is not None:
                 entries.move_to_end(oldest.key)
@@ -137,7 +148,7 @@ class NameResolver:
                 self._refuse(entry, call, error)
         elif answer is not None and answer.code == Code.OK:
             try:
-                entry.found = decode_found(answer.result)
+                entry.found, entry.former = decode_found(answer.result), None
                 self.found.append(entry.key)
             except struct.error as damage:
                 self._refuse(entry, call, ProtocolError(f"the catalog's answer cannot be decoded: {damage}"))
@@ -153,7 +164,14 @@ class NameResolver:
 
     def resolve_again(self, call: Call) -> list[Call]:
         """Looks a call's name up again, because its primitive was gone and the call took no effect."""
-        ref = call.ref
+        ref, answer, shard_map = call.ref, call.answer, self._context.shard_map
+        if call.carry_on:  # A release must not create the name.
+            call.create = False
+        if ref is not None and answer is not None and answer.result == WAITED and shard_map is not None:
+            call.resolutions = 0  # It has reached its primitive.
+            last = ref.last
+            if last is not None and last.primitive == call.primitive and ref.config is None:
+                self._entry(ref, shard_map).former = last
         call.resolutions += 1
         if ref is None or call.resolutions > RESOLUTIONS_MAX:
             text = "the primitive was deleted and created again too often while the call was tried"
@@ -182,16 +200,22 @@ class NameResolver:
                 ready += self._resolve(entry, entry.found, call)
             elif call.order <= entry.absent_up_to and not call.create:
                 waiting.pop()
-                self._context.finish(call, None)
+                self._absent(call)
             else:
                 entry.request = self._catalog_request(entry, call)
                 ready.append(entry.request)
         return ready
 
+    def _absent(self, call: Call) -> None:
+        """Finishes a call that creates nothing, because its primitive does not exist."""
+        self._context.finish(call, _NOT_HELD if call.kind == CallKind.COMMAND else None)
+
     def _catalog_request(self, entry: NameEntry, call: Call) -> Call:
         ref = call.ref
         if call.create and ref is not None and not entry.differs:
             args, body = create_arguments(ref.namespace, ref.name, ref.type, ref.partitions, ref.config)
+            if entry.former is not None and ref.config is None and call.resolutions:
+                args[3], body = entry.former.spread, entry.former.config
             question = Call(CallKind.COMMAND, Type.CATALOG, CatalogOp.CREATE, pack(args), body)
             question.deferred = True  # It waits while the name is being deleted.
         else:
@@ -211,7 +235,7 @@ class NameResolver:
             self._context.finish(call, None, TypeMismatch(mismatch_text(ref.name, *kinds)))
             return []
         if found.deleting and call.resolutions and call.primitive.revision == found.revision:
-            self._context.finish(call, None)  # The partition is deleted already, the name not yet.
+            self._absent(call)  # The partition is deleted already, the name not yet.
             return []
         asked = PARTITIONS_DEFAULT if ref.partitions is None else ref.partitions
         if ref.config is not None and not _fits(ref, found, asked):
@@ -219,6 +243,7 @@ class NameResolver:
             return []
         ref.primitive = PrimitiveId(entry.slot, found.revision)
         ref.spread = found.partitions
+        ref.last = Resolved(ref.primitive, found.partitions, found.config)
         ref.slots = [None] * found.partitions
         return self._set_slot(call, ref, ref.primitive, ref.spread)
 

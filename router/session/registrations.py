@@ -17,6 +17,7 @@ from quorate.primitives.handle import LeaseState
 from quorate.primitives.ids import GROUP_SLOT, GroupId, SlotId
 from quorate.primitives.records import (
     FOLLOWS_MOVES,
+    LETS_GO,
     Answer,
     EndSession,
     Register,
@@ -225,7 +226,8 @@ class Registration(SlotCommands):
         self._happened(Event.ASKED)
         self._registered_ms = now_ms
         context = self._context
-        register = Register(context.session_id, FOLLOWS_MOVES | self.count, context.settings.timeout_ms)
+        count = FOLLOWS_MOVES | LETS_GO | self.count
+        register = Register(context.session_id, count, context.settings.timeout_ms)
         call = Call(CallKind.REGISTER, Type.SESSION, 0, b"", encode_register(register))
         call.group, call.slot = self.group, GROUP_SLOT
         self._register_request = call

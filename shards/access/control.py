@@ -42,6 +42,7 @@ from quorate.primitives.records import (
     Command,
     Kind,
     Query,
+    SessionOp,
     Type,
     decode_answer,
     decode_command,
@@ -246,7 +247,7 @@ class AccessControl:
             id, type_, op = record[7:17], record[QUERY_TYPE], record[QUERY_OPERATION]
         else:
             id, type_, op = record[47:57], record[COMMAND_TYPE], record[COMMAND_OPERATION]
-        if type_ == Type.SESSION:
+        if type_ == Type.SESSION and (is_query or op != SessionOp.ATTEND):
             return True  # It concerns only the client's own session, whose id is secret.
         waiting = Waiting(
             guard, partial(self._again, guard, origin, group, record), partial(self._answer, origin)

@@ -30,6 +30,7 @@ from quorate.primitives.records import (
     Register,
     Type,
 )
+from quorate.primitives.registry import machines
 from quorate.primitives.transaction_records import PartKind, as_command, decode_parts, obstacle
 from quorate.router.slots import partition_of_key, slot_of_name
 from quorate.shards.system.quotas import MAKES_ROOM, Over
@@ -37,6 +38,7 @@ from quorate.shards.system.state import LEVEL
 
 MACHINE_TYPE: Final[int] = MachineMachine.TYPE
 """Each command is compared with it, and looking up the class would take longer."""
+_REMOVED_WHEN_IDLE: Final = frozenset(type for type, machine in machines().items() if machine.IDLE_MS)
 _ENTRY_AT: Final = ANSWER_HEADER.size + HEADER.size
 """Offset of the value in the answer to a query for an entry."""
 _SIZES_BYTES: Final = 6
@@ -266,9 +268,10 @@ def _check_waiting(request: Command, table: PartitionTable) -> None:
 
 
 def _check_new_name(slot: int, args: list[Any], table: PartitionTable) -> None:
-    """Refuses a new primitive in a namespace that has reached its quota."""
+    """Refuses a new primitive in a namespace that has reached its quota. Types that the cluster removes when
+    they are idle count for no quota."""
     refused = table.full_namespaces.get(args[0])
-    if refused is not None and not _exists(slot, args, table):
+    if refused is not None and args[2] not in _REMOVED_WHEN_IDLE and not _exists(slot, args, table):
         raise Refused(refused.code, refused.text)
 
 

@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Container, Iterator
 from typing import Final
 
-from quorate.primitives.records import Command, CommandBatch, Move, Record, encode_entry
+from quorate.primitives.records import Command, CommandBatch, Move, Record, Type, encode_entry
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import Index
 from quorate.shards.ports.requests import Origin, ProposedEntry
@@ -41,11 +41,13 @@ Proposal = tuple[bytes, Record, Origin]
 class Waiters:
     """The requests of one group that wait for an entry, or for a deferred reply."""
 
-    __slots__ = ("_deferred", "_entries", "_synced")
+    __slots__ = ("_attending", "_deferred", "_entries", "_synced")
 
     def __init__(self) -> None:
         self._entries: dict[Index, ProposedEntry] = {}
         self._deferred: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
+        self._attending: dict[int, dict[tuple[int, int], tuple[Origin, ...]]] = {}
+        """Likewise the ATTENDs of holders. They do not count as calls that wait."""
         self._synced = Index(0)
         """The last entry that this node is known to have on disk."""
 
@@ -71,7 +73,8 @@ class Waiters:
     def add_deferred(self, number: int, command: Command, origin: Origin) -> None:
         """Remembers a command that was applied and will be answered later. ``number`` is that of its
         registration in this group. A retry replaces the request that came over the same connection."""
-        waiting = self._deferred.setdefault(number, {})
+        kind = self._attending if command.type == Type.SESSION else self._deferred
+        waiting = kind.setdefault(number, {})
         key = command.slot, command.sequence
         route = origin[:2]
         others = [other for other in waiting.get(key, ()) if other[:2] != route]
@@ -96,34 +99,37 @@ class Waiters:
 
     def pop_deferred(self, number: int, slot: int, sequence: int) -> tuple[Origin, ...]:
         """Returns the requests that a deferred reply goes to."""
-        waiting = self._deferred.get(number)
-        if waiting is None:
-            return ()
-        origins = waiting.pop((slot, sequence), ())
-        if not waiting:
-            del self._deferred[number]
-        return origins
+        for kind in (self._deferred, self._attending):
+            waiting = kind.get(number)
+            if waiting is not None and (slot, sequence) in waiting:
+                origins = waiting.pop((slot, sequence))
+                if not waiting:
+                    del kind[number]
+                return origins
+        return ()
 
     def pop_session(self, number: int) -> Iterator[Origin]:
         """Yields the requests of an ended session that waited for deferred replies."""
-        for origins in self._deferred.pop(number, {}).values():
-            yield from origins
+        for kind in (self._deferred, self._attending):
+            for origins in kind.pop(number, {}).values():
+                yield from origins
 
     def pop_slots(self, slots: Container[int]) -> list[Origin]:
         """Returns and forgets the requests that wait for deferred replies in these slots, which have left the
         group."""
         found: list[Origin] = []
-        for number, waiting in list(self._deferred.items()):
-            for key in [key for key in waiting if key[0] in slots]:
-                found.extend(waiting.pop(key))
-            if not waiting:
-                del self._deferred[number]
+        for kind in (self._deferred, self._attending):
+            for number, waiting in list(kind.items()):
+                for key in [key for key in waiting if key[0] in slots]:
+                    found.extend(waiting.pop(key))
+                if not waiting:
+                    del kind[number]
         return found
 
     def clear(self) -> list[Origin]:
         """Returns and forgets all requests, when the leadership is lost."""
         found = [origin for entry in self._entries.values() for origin in entry.origins]
-        for number in list(self._deferred):
+        for number in [*self._deferred, *self._attending]:
             found.extend(self.pop_session(number))
         self._entries.clear()
         self._synced = Index(0)

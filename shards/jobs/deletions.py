@@ -34,6 +34,8 @@ DELETIONS_MAX: Final = 32
 """Deletions that a node carries out at a time. Each may have a thousand partitions."""
 STALE_MS: Final = 5000
 """A deletion without progress for so long is begun again."""
+HELD_MS: Final = 200
+"""How often a partition is asked whether its holders have let go."""
 
 
 class _Deletion:
@@ -55,8 +57,8 @@ class Deletions:
     """The deletions that this node carries out."""
 
     __slots__ = (
-        "_cluster", "_deletions", "_groups", "_next", "_now_ms", "_out", "_send_request", "_unsent",
-        "_waiting",
+        "_cluster", "_deletions", "_groups", "_held", "_next", "_now_ms", "_out", "_send_request",
+        "_unsent", "_waiting",
     )  # fmt: skip
 
     def __init__(self, cluster: KnownCluster, groups: Groups, out: Outbox, send_request: SendRequest) -> None:
@@ -67,6 +69,8 @@ class Deletions:
         self._deletions: dict[PrimitiveId, _Deletion] = {}
         self._unsent: deque[tuple[PrimitiveId, int]] = deque()
         """Partitions whose deletion is not sent yet."""
+        self._held: deque[tuple[int, PrimitiveId, int]] = deque()
+        """Partitions that drain, each with the time at which it is asked again."""
         self._waiting: dict[int, tuple[PrimitiveId, int]] = {}
         """Partitions whose deletion is sent, by request number."""
         self._next = 0
@@ -95,6 +99,7 @@ class Deletions:
     def _forget(self, primitive: PrimitiveId) -> None:
         if self._deletions.pop(primitive, None) is not None:
             self._unsent = deque(one for one in self._unsent if one[0] != primitive)
+            self._held = deque(one for one in self._held if one[1] != primitive)
             self._waiting = {key: one for key, one in self._waiting.items() if one[0] != primitive}
 
     def _send(self) -> None:
@@ -115,6 +120,10 @@ class Deletions:
         if found is None or deletion is None:
             return
         primitive, partition = found
+        if answer[0] == Code.CONDITION:
+            deletion.heard_ms = self._now_ms
+            self._held.append((self._now_ms + HELD_MS, primitive, partition))
+            return
         if answer[0] != Code.OK:
             self._unsent.append(found)
             return
@@ -146,4 +155,7 @@ class Deletions:
             driver = groups.get(deletion.group)
             if driver is None or not driver.leads:
                 self._forget(primitive)
+        while self._held and self._held[0][0] <= now_ms:
+            _, primitive, partition = self._held.popleft()
+            self._unsent.append((primitive, partition))
         self._send()

@@ -14,6 +14,7 @@ import trio
 
 from quorate.primitives.errors import ProtocolError, QuorateError
 from quorate.primitives.ids import PrimitiveId, Revision
+from quorate.primitives.registry import machines
 from quorate.router.client.client import Client, attach
 from quorate.router.slots import slot_of_name
 from quorate.shards.admin.observing import PRIMITIVE
@@ -37,7 +38,9 @@ SIZED: Final = frozenset((
     "counter_map", "etcd", "kv", "list", "log", "map", "multimap", "queue", "set", "sorted_map", "sorted_set",
     "tree", "work_queue",
 ))  # fmt: skip
-"""Types that have entries. Primitives of all others count as one key."""
+"""Types that have entries. Primitives of all others count as one key, except those of ``FREE``."""
+FREE: Final = frozenset(machine.NAME for machine in machines().values() if machine.IDLE_MS)
+"""Types that the cluster removes when they are idle."""
 
 
 class _Primitive(NamedTuple):
@@ -93,7 +96,7 @@ class QuotaMeter:
         for found in [found async for found in client.primitives()]:
             id = PrimitiveId(slot_of_name(salt, namespace, found.name), Revision(found.created))
             primitives.append(_Primitive(id, found.partitions))
-            if Kind.KEYS in quota:
+            if Kind.KEYS in quota and found.type not in FREE:
                 keys += await getattr(client, found.type)(found.name).size() if found.type in SIZED else 1
         used = {Kind.KEYS: keys} if Kind.KEYS in quota else {}
         if quota.keys() - used.keys():

@@ -64,6 +64,8 @@ class StoredBytes:
         """The targets to count, in order, each with its group."""
         self._is_due = trio.Event()
         self._keeps_history: Final = {type_ for type_, machine in machines().items() if machine.KEEPS_HISTORY}
+        self._free: Final = {type_ for type_, machine in machines().items() if machine.IDLE_MS}
+        """Types that count for no quota, since the cluster removes them when they are idle."""
 
     def use(self, primitives: bytes, renew: bool) -> dict[str, int]:
         """Adds up the last counts of ``primitives``, a row of :data:`PRIMITIVE` for each. ``renew``:
@@ -128,7 +130,7 @@ class StoredBytes:
         slot, primitive_slot, revision, partition = TARGET.unpack(target)
         place = slot, PrimitiveId(SlotId(primitive_slot), Revision(revision)), partition
         instance = rows.get(instance_key(*place))
-        if instance is None:
+        if instance is None or instance[0] in self._free:
             return _Count(0, epoch, index, None, True)
         history = history_prefix(*place)
         events, known = rows.get(history), self._counts.get(target)

@@ -11,7 +11,7 @@ from typing import Final
 
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.ids import GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.records import Query, Read, encode_query
+from quorate.primitives.records import Open, Query, Read, encode_open, encode_query
 from quorate.router.frames import FrameKind, encode_control
 from quorate.router.watchframes import FROM_NOW, WatchRequest, decode_credit, decode_unwatch, decode_watch
 from quorate.shards.access.audit import Caller
@@ -98,6 +98,8 @@ class NodeWatches:
             connection, encode_control(FrameKind.WATCHING, [request.watch, driver.group, revision])
         )
         self._ask_if_unknown(group, stream.watched)
+        if len(stream.watched.streams) == 1:
+            self._keep_if_idle(group, stream.watched)
         self._groups.touch(driver)
 
     def _refusal(self, count: int, request: WatchRequest) -> tuple[int, str] | None:
@@ -197,7 +199,7 @@ class NodeWatches:
 
     def tick(self) -> None:
         """Handles changes that no event announces: replicas that have left, and partitions that are not open
-        yet."""
+        yet, or idle."""
         self._ticks += 1
         again = self._ticks % ASK_TICKS == 0
         if again:
@@ -211,6 +213,17 @@ class NodeWatches:
                 for watched in group.unknown():
                     watched.asked = False
                     self._ask_if_unknown(group, watched)
+                for watched in group.watched.values():
+                    self._keep_if_idle(group, watched)
+
+    def _keep_if_idle(self, group: GroupWatches, watched: WatchedPartition) -> None:
+        """Keeps the group from removing a watched election that has no candidates: opens it again."""
+        driver = group.driver
+        if driver.applier.is_idle(*watched.key):
+            slot, primitive, partition = watched.key
+            type = next(iter(watched.streams)).request.type
+            record = Open(slot, primitive, partition, type, driver.applier.revision, b"")
+            self._send_request(NodePart.NONE, 0, driver.group, encode_open(record))
 
     # --- Partitions that are not open here ------------------------------------------------------------------
 

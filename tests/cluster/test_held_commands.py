@@ -167,6 +167,15 @@ def test_what_was_taken_but_cannot_be_printed_is_in_the_error(node: Node, run: R
     assert done.returncode == 1 and '"value": "an element"' in done.stderr
 
 
+def test_deleting_the_lock_stops_its_command(node: Node, run: Run) -> None:
+    with job(node, "deleted") as one:
+        pid = one.wait_until_up()
+        assert run("primitive", "delete", "deleted", "--yes")[0] == 0
+        code, _, errors = one.end()
+    assert code == 8 and "lost the lock deleted while the command ran" in errors
+    assert not runs(pid)
+
+
 @pytest.mark.parametrize("lost", [False, True])
 def test_a_command_of_another_user_is_reported_as_still_running(node: Node, run: Run, lost: bool) -> None:
     if os.getuid() != 0 or not shutil.which("setpriv"):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 import trio
 
@@ -80,3 +82,31 @@ async def test_a_deletion_goes_on_when_nodes_are_killed(
             await node.start()
             values = [value async for _, value in quorate_client.map("wide").items()]
             assert values in ([], [round_])
+
+
+async def test_a_thread_is_told_of_a_deletion_and_keeps_others_out_until_it_leaves(
+    quorate_cluster: Cluster, quorate_client: quorate.Client, quorate_namespace: str
+) -> None:
+    lock, election, call = quorate_client.lock("it"), quorate_client.election("chief"), trio.from_thread.run
+
+    def hold() -> None:
+        url, told = quorate_cluster.url, threading.Semaphore(0)
+        with quorate.blocking.connect(url, namespace=quorate_namespace, session_timeout=GUARD_S) as client:
+            with client.lock("own"):
+                assert client.lock("own").delete()
+            with pytest.raises(quorate.SessionLost, match="was deleted"), client.lock("it") as grant:
+                grant.on_lost(told.release)
+                assert call(lock.delete)
+                assert told.acquire(timeout=GUARD_S) and grant.lost
+                assert client.lock("it").try_acquire() is None
+            assert call(lock.try_acquire) is not None
+            with pytest.raises(quorate.Deposed), client.election("chief").campaign() as term:
+                term.on_lost(told.release)
+                assert call(election.delete)
+                assert told.acquire(timeout=GUARD_S) and term.lost
+                with pytest.raises(TimeoutError):
+                    client.election("chief").stand(timeout=0.2)
+            assert call(election.stand).term > term.token
+
+    with trio.fail_after(GUARD_S):
+        await trio.to_thread.run_sync(hold)

@@ -85,7 +85,8 @@ def test_a_command_with_anything_wrong_is_refused_and_changes_nothing(
 @pytest.mark.parametrize(("type_", "op", "operation"), _operations("queries"))
 def test_a_query_with_anything_wrong_is_refused(type_: int, op: int, operation: Operation) -> None:
     stage, primitives = _stage()
-    primitive = primitives[type_]
+    # An idle lock may have been removed by now.
+    primitive = stage.create(type_) if type_ > Type.SYSTEM else primitives[type_]
     args, body = right(operation)
     slot = _slot(stage, type_, primitive, args)
     epoch = 1

@@ -38,6 +38,7 @@ class LocalLease:
 
     def __init__(self) -> None:
         self.state = LeaseState.CONNECTED
+        self.is_deleted = False
         self.guards: list[LocalGuard] = []
         self.holds = 0
 

@@ -40,6 +40,10 @@ FAR: Final = GroupId(2)
 """A group without a replica on the client's node."""
 TOKEN: Final = Token("passing1", "passing", "hash", 1)
 """That of a user whose rights end."""
+TAKING: Final[dict[str, tuple[list[Any], bytes]]] = {
+    "lock": ([], b""), "read_write_lock": ([True], b""), "election": ([], b"\xf6"),
+}  # fmt: skip
+"""Arguments and body of command 1, which takes a primitive of that type."""
 
 
 class Users(Asking):
@@ -59,6 +63,14 @@ class Users(Asking):
         assert self.code(value, self.primitives[value], 1, is_query=False) == Code.BAD_REQUEST
         self.log(role_record("revoked", ()))
         self.user = ""
+
+    def create(self, type_: int) -> PrimitiveId:
+        """Creates a primitive, and holds it if the cluster would remove it when it is idle."""
+        primitive = super().create(type_)
+        if NAMES[type_] in TAKING:
+            [taken] = self.ask([self.command(primitive, type_, 1, *TAKING[NAMES[type_]])])
+            assert taken.code == Code.OK
+        return primitive
 
     def log(self, *records: bytes) -> None:
         codes: list[int] = []

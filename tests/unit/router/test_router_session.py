@@ -637,3 +637,13 @@ def test_requests_to_any_node_outlive_one_that_falls_silent(deaf: int, kind: str
     else:
         driver.wait(requests.shard_map(everywhere=kind == "every map"))
     assert driver.now_ms - begun_ms < 15_000
+
+
+def test_the_cache_of_names_shrinks_to_its_limit_after_a_burst() -> None:
+    driver = Driver(ModelCluster(nodes=1, groups=1), settings=SessionSettings(names_max=10))
+    driver.wait(driver.command(counter("first"), CounterOp.ADD, [1]))
+    for call in [driver.command(counter(f"burst {at}"), CounterOp.ADD, [1]) for at in range(40)]:
+        driver.wait(call)
+    for at in range(40):
+        driver.wait(driver.command(counter(f"later {at}"), CounterOp.ADD, [1]))
+    assert len(driver.core._dispatcher.resolver._entries) <= 10

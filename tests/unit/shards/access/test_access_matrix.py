@@ -18,6 +18,7 @@ from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId,
 from quorate.primitives.records import (
     Query,
     Read,
+    SessionOp,
     Type,
     encode_command,
     encode_query,
@@ -37,7 +38,18 @@ from quorate.shards.system.records import (
     user_record,
 )
 from tests.fuzz.asking import GROUP, ID
-from tests.helpers.users_stage import ADMIN, FAR, READ, WITH_RIGHT, WITHOUT, WRITE, WRONG, Users, operations
+from tests.helpers.users_stage import (
+    ADMIN,
+    FAR,
+    READ,
+    TAKING,
+    WITH_RIGHT,
+    WITHOUT,
+    WRITE,
+    WRONG,
+    Users,
+    operations,
+)
 
 pytestmark = pytest.mark.interpreted
 
@@ -104,8 +116,8 @@ QUERIES: Final = {
 OF_NAMES: Final = {
     "CREATE": WRITE, "DELETE": ADMIN, "LOOKUP": READ, "LOOKUP_ID": READ, "NAME": READ, "LIST": READ
 }
-OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL", "JOIN"}
-"""They concern the client's own session only, and need no right."""
+OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL", "JOIN", "ATTEND", "LET_GO"}
+"""They concern the client's own session only, and need no right. Only ATTEND needs that to write."""
 FRAMES: Final = {
     "OPS", "MAP_REQUEST", "KEEPALIVE", "STATUS_REQUEST", "WATCH", "CREDIT", "UNWATCH", "ADMIN", "TRACES",
 }  # fmt: skip
@@ -147,6 +159,15 @@ def test_the_tables_name_every_operation() -> None:
             assert (COMMANDS[NAMES[type_]], QUERIES[NAMES[type_]]) == (commands, queries)
     allowed = TRANSITIONS[State.OPEN, Role.CLIENT]
     assert {KIND_NAMES[kind] for kind in allowed} == FRAMES
+
+
+@pytest.mark.parametrize(("user", "code"), [
+    ("nobody", Code.UNKNOWN_PRIMITIVE), ("reader", Code.DENIED), ("writer", Code.BAD_REQUEST),
+])  # fmt: skip
+def test_only_a_writer_learns_of_a_deletion_by_attending(users: Users, user: str, code: int) -> None:
+    users.enter(user)
+    primitive = next(iter(users.primitives.values()))
+    assert users.code(Type.SESSION, primitive, SessionOp.ATTEND, is_query=False) == code
 
 
 @pytest.mark.long("scenarios")
@@ -288,7 +309,8 @@ def test_the_ids_of_what_a_session_holds_are_told(users: Users) -> None:
     admin = users.node.engine._admin
     admin.ask("session-holds", [GROUP, ID], lambda code, value: held.append((code, decode_value(value))))
     users.run(100)
-    assert held == [(Code.OK, [])]
+    taken = [primitive.to_bytes() for type_, primitive in users.primitives.items() if NAMES[type_] in TAKING]
+    assert held == [(Code.OK, taken)]
 
 
 def test_ids_are_looked_up_on_another_node_if_their_names_are_there(users: Users) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.ids import NodeId
+from quorate.primitives.lock_machine import LockMachine
 from quorate.shards.group.proposals import ROUTES_MAX, Waiters
 from quorate.shards.ports.requests import Origin
 
@@ -15,7 +16,7 @@ pytestmark = pytest.mark.interpreted
 
 
 class _Acquire:
-    number, slot, sequence = 7, 3, 1
+    number, slot, sequence, type = 7, 3, 1, LockMachine.TYPE
 
 
 ACQUIRE: Any = _Acquire()

@@ -14,6 +14,7 @@ import quorate
 from quorate.shards.node import quotas as quotas_module
 from quorate.shards.node import upkeep
 from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.monitoring.test_monitoring import ask
 
 pytestmark = [pytest.mark.interpreted, pytest.mark.cluster]
@@ -77,6 +78,27 @@ async def test_a_namespace_at_its_quota_takes_no_new_keys_until_some_are_removed
         await accepted(lambda: carts.put("new", "is taken"))
         await others.admin("quota-set", "shop", 0)
         assert (await others.admin("quotas"))["quotas"] == []
+
+
+@pytest.mark.usefixtures("counts_soon")
+async def test_locks_and_elections_need_no_quota(tmp_path: Path) -> None:
+    async with one_node(tmp_path) as replica, replica.client(namespace="shop") as shop:
+
+        async def use(name: str) -> None:
+            async with (
+                shop.lock(f"lock {name}"), shop.read_write_lock(f"prices {name}").write(),
+                shop.election(f"election {name}").campaign(),
+            ):  # fmt: skip
+                pass
+
+        await use("before")
+        await shop.counter("visits").increment()
+        await shop.admin("quota-set", "shop", 1)
+        with trio.fail_after(GUARD_S), pytest.raises(quorate.QuotaExceeded):
+            while True:
+                await shop.counter("visits").increment()
+        assert (await shop.admin("quotas"))["quotas"][0]["keys"] == 1
+        await use("after")
 
 
 @pytest.mark.usefixtures("counts_soon")

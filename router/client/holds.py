@@ -1,0 +1,333 @@
+"""Tells holders that their primitive is deleted, and lets go of it in time.
+
+The group keeps a deleted primitive until its holders have let go (see ``primitives/host/draining.py``). To
+learn of a deletion, the client sends ATTEND for each partition in which it has held something for one or two
+``TICK_MS``. So a quick acquire and release costs no request. The grants are lost when the reply comes. The
+client sends LET_GO when the program has released them all, or when the time that their lease had promised is
+over.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from types import TracebackType
+from typing import Final, Protocol
+
+from quorate.primitives.callers import current_callers
+from quorate.primitives.errors import ClientClosed, Code, Overloaded
+from quorate.primitives.handle import Cancellable, LeaseState
+from quorate.primitives.ids import PrimitiveId
+from quorate.primitives.records import SessionOp
+from quorate.router.client.leases import Clock, Guards, HeldLease, LeaseGuard
+from quorate.router.session.calls import Call
+from quorate.router.session.core import SessionCore
+from quorate.router.session.leases import SlotLease
+
+TICK_MS: Final = 250
+RETRY_MS: Final = 1000
+LEVEL_ASKED_MS: Final = 2000
+"""How often a holder asks a cluster below level 8 whether it has been upgraded."""
+STARTS_A_TICK_MAX: Final = 1000
+ATTENDED_MAX: Final = 16_384
+"""Partitions that a client attends at a time. Each ATTEND counts as one of its calls under way."""
+NEVER: Final = 1 << 62
+
+
+class Driver(Protocol):
+    """What makes the calls: a ``ClientDriver``."""
+
+    @property
+    def core(self) -> SessionCore:
+        """The session."""
+
+    @property
+    def clock(self) -> Clock:
+        """Returns the time in milliseconds."""
+
+    def wake(self) -> None:
+        """Has the pump run."""
+
+    def follow(self, call: Call, tell: Callable[[Call], object]) -> None:
+        """Calls ``tell`` with the call when it has an outcome."""
+
+    def give_up(self, call: Call) -> None:
+        """Cancels a call that is followed."""
+
+
+class Place:
+    """A partition in which the client holds something under one lease."""
+
+    __slots__ = (
+        "call", "due_ms", "has_let_go", "holders", "lease", "name", "partition", "primitive", "promised_ms",
+        "slot",
+    )  # fmt: skip
+
+    def __init__(
+        self, name: tuple[str, str], slot: int, primitive: PrimitiveId, partition: int, lease: SlotLease
+    ) -> None:
+        self.name: Final = name
+        self.slot: Final = slot
+        self.primitive: Final = primitive
+        self.partition: Final = partition
+        self.lease: Final = lease
+        self.holders: Final[dict[HeldPartition, None]] = {}
+        self.call: Call | None = None
+        """The ATTEND or LET_GO that is under way."""
+        self.due_ms = 0
+        """From when on a tick takes its next step."""
+        self.promised_ms = 0
+        """Until when its holders may rely on their grants, once it is deleted; 0 before."""
+        self.has_let_go = False
+
+
+class HeldPartition(HeldLease):
+    """The lease of what one call was granted. It is also lost when the primitive is deleted."""
+
+    __slots__ = ("_count", "_entered", "_holds", "_place", "caller", "is_deleting")
+
+    def __init__(self, holds: Holds, place: Place, clock: Clock, guards: Guards) -> None:
+        super().__init__(place.lease, clock, guards)
+        self._holds: Final = holds
+        self._place = place
+        self._count = 0
+        self._entered: Final[list[LeaseGuard]] = []
+        self.caller = current_callers()[-1]
+        """The task or thread that got the grant, or runs its block."""
+        self.is_deleting = False
+        """Whether that one deletes the primitive itself. It lets go by that, and its block goes on."""
+
+    @property
+    def is_deleted(self) -> bool:
+        """Whether the client knows that the primitive is deleted."""
+        return self._place.promised_ms > 0
+
+    @property
+    def state(self) -> str:
+        """``connected``, ``suspended`` or ``lost``, checked at this call."""
+        return LeaseState.LOST if self.is_deleted else self._lease.clock.state(self._clock())
+
+    def remaining(self) -> float:
+        """Seconds until the lease is lost unless it is renewed; 0 once it is lost."""
+        return 0.0 if self.is_deleted else super().remaining()
+
+    def guard(self, scope: Cancellable) -> LeaseGuard:
+        """Returns a context manager that cancels ``scope`` when the lease is lost."""
+        self.caller = current_callers()[-1]
+        return _PartitionGuard(self, self._entered, self._lease, self._clock, scope, self._guards)
+
+    def hold(self) -> None:
+        """Keeps the lease alive for one more thing that is held."""
+        super().hold()
+        self._count += 1
+        if self._count == 1:
+            self._place = self._holds.join(self._place, self)
+
+    def release(self) -> None:
+        """Ends one :meth:`hold`."""
+        super().release()
+        self._count -= 1
+        if not self._count:
+            self._holds.leave(self._place, self)
+
+    def lose(self) -> None:
+        """Cancels the blocks that run under it."""
+        for guard in tuple(self._entered):
+            guard.lose()
+
+
+class _PartitionGuard(LeaseGuard):
+    """Also cancels its scope when the primitive is deleted."""
+
+    __slots__ = ("_entered", "_held")
+
+    def __init__(
+        self, held: HeldPartition, entered: list[LeaseGuard], lease: SlotLease, clock: Clock,
+        scope: Cancellable, guards: Guards,
+    ) -> None:  # fmt: skip
+        super().__init__(lease, clock, scope, guards)
+        self._held: Final = held
+        self._entered: Final = entered
+
+    def __enter__(self) -> LeaseGuard:
+        self._entered.append(self)
+        if self._held.is_deleted:
+            self.lose()
+        return super().__enter__()
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._entered.remove(self)
+        super().__exit__(kind, error, trace)
+
+
+class Holds:
+    """The places of a client."""
+
+    __slots__ = ("_attended", "_driver", "_due", "_level_ms", "_places", "tick_ms")
+
+    def __init__(self, driver: Driver) -> None:
+        self._driver: Final = driver
+        self._places: Final[dict[tuple[str, str], list[Place]]] = {}
+        """By namespace and name."""
+        self._due: Final[dict[Place, None]] = {}
+        """Those that wait for a tick."""
+        self._attended: Final[set[Call]] = set()
+        self._level_ms = 0
+        """When to ask for the cluster's level again."""
+        self.tick_ms = NEVER
+        """When the driver has to call :meth:`tick`."""
+
+    def of(self, name: tuple[str, str]) -> list[Place]:
+        """Returns the places of a name."""
+        return list(self._places.get(name, ()))
+
+    def join(self, wanted: Place, holder: HeldPartition) -> Place:
+        """Adds a holder. Returns its place: ``wanted``, unless the client has an equal one."""
+        places = self._places.setdefault(wanted.name, [])
+        for place in places:
+            is_same = place.partition == wanted.partition and place.primitive == wanted.primitive
+            if is_same and place.lease is wanted.lease:
+                if not place.promised_ms:  # Otherwise the grant arrives lost, and promises nothing.
+                    place.holders[holder] = None
+                return place
+        places.append(wanted)
+        wanted.holders[holder] = None
+        self._later(wanted, TICK_MS)
+        return wanted
+
+    def leave(self, place: Place, holder: HeldPartition) -> None:
+        """Removes a holder, if it is there."""
+        if holder not in place.holders:
+            return
+        del place.holders[holder]
+        if place.holders:
+            return
+        if place.promised_ms:
+            self._let_go(place)
+        elif place.call is None:
+            self._drop(place)
+        else:
+            self._later(place, TICK_MS)  # A worker's next task needs no ATTEND of its own.
+
+    def deleted(self, place: Place) -> None:
+        """The place's primitive is deleted: tells its holders. May be repeated."""
+        if place.promised_ms or place not in self._places.get(place.name, ()):
+            return
+        self._stop_attending(place)
+        place.promised_ms = place.lease.clock.deadline_ms
+        for holder in list(place.holders):
+            if holder.is_deleting:
+                del place.holders[holder]
+            else:
+                holder.lose()
+        if place.holders:
+            self._has_level(self._driver.clock())  # So it is known when their time is over.
+            self._later(place, place.promised_ms - self._driver.clock())
+        else:
+            self._let_go(place)
+
+    def request(self, now_ms: int, place: Place, op: int) -> Call:
+        """Starts an ATTEND or a LET_GO. Raises Overloaded if too many calls are under way."""
+        return self._driver.core.catalog.of_holder(now_ms, op, place.slot, place.primitive, place.partition)
+
+    def close(self) -> None:
+        """The client closes. The end of its session ends the ATTENDs, so it need not withdraw them."""
+        self._due.clear()
+        for call in self._attended:
+            call.carry_on = True
+
+    def tick(self, now_ms: int) -> None:
+        """Takes the steps that are due."""
+        starts = STARTS_A_TICK_MAX
+        for place in [place for place in self._due if place.due_ms <= now_ms]:
+            if place.has_let_go or not place.lease.clock.is_alive(now_ms):
+                self._drop(place)
+            elif place.promised_ms:
+                self._let_go(place)
+            elif not place.holders:
+                self._drop(place)
+            elif place.call is not None:
+                del self._due[place]
+            elif starts and len(self._attended) < ATTENDED_MAX and self._has_level(now_ms):
+                starts -= 1
+                self._start(place, SessionOp.ATTEND)
+        self.tick_ms = now_ms + TICK_MS if self._due else NEVER
+
+    def _has_level(self, now_ms: int) -> bool:
+        """Whether the cluster is known to take ATTEND and LET_GO. If not, asks for its level now and then."""
+        core = self._driver.core
+        if not core.has_level_of_holds and now_ms >= self._level_ms:
+            self._level_ms = now_ms + LEVEL_ASKED_MS
+            core.ask_level(now_ms)
+            self._driver.wake()
+        return core.has_level_of_holds
+
+    def _later(self, place: Place, wait_ms: int) -> None:
+        now_ms = self._driver.clock()
+        place.due_ms = now_ms + wait_ms
+        self._due[place] = None
+        if self.tick_ms == NEVER:
+            self.tick_ms = now_ms + TICK_MS
+            self._driver.wake()
+
+    def _drop(self, place: Place) -> None:
+        self._stop_attending(place)
+        self._due.pop(place, None)
+        places = self._places.get(place.name, [])
+        if place in places:
+            places.remove(place)
+            if not places:
+                del self._places[place.name]
+
+    def _stop_attending(self, place: Place) -> None:
+        call = place.call
+        if call is not None and call in self._attended:
+            self._attended.remove(call)
+            place.call = None
+            self._driver.give_up(call)
+
+    def _let_go(self, place: Place) -> None:
+        now_ms = self._driver.clock()
+        if not place.lease.clock.is_alive(now_ms):
+            self._drop(place)
+        elif not self._has_level(now_ms):  # Then the deletion has not waited, unless the level is new.
+            if now_ms < place.promised_ms:
+                self._later(place, TICK_MS)
+            else:
+                self._drop(place)
+        elif place.call is None and not place.has_let_go:
+            self._start(place, SessionOp.LET_GO)
+            self._driver.wake()
+
+    def _start(self, place: Place, op: int) -> None:
+        driver = self._driver
+        self._due.pop(place, None)
+        try:
+            call = self.request(driver.clock(), place, op)
+            driver.follow(call, partial(self._answered, place))
+        except Overloaded:
+            self._later(place, RETRY_MS)
+        except ClientClosed:
+            self._drop(place)
+        else:
+            place.call = call
+            if op == SessionOp.ATTEND:
+                self._attended.add(call)
+
+    def _answered(self, place: Place, call: Call) -> None:
+        self._attended.discard(call)
+        if place.call is not call:
+            return
+        place.call = None
+        if call.error is not None:
+            self._later(place, RETRY_MS)
+        elif call.op == SessionOp.ATTEND:
+            self.deleted(place)
+        elif call.answer is not None and call.answer.code == Code.CONDITION:
+            self._let_go(place)
+        else:
+            # A grant that was answered before may still be on its way to its task. It must arrive as lost.
+            place.has_let_go = True
+            self._later(place, RETRY_MS)

@@ -1,0 +1,216 @@
+"""Deleting what is held: the holder is told, and nobody else gets it before the holder has let go."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import pytest
+import trio
+
+from quorate.primitives.election import Deposed
+from quorate.primitives.errors import SessionLost
+from quorate.primitives.handle import Handle
+from quorate.primitives.holding import Held
+from quorate.router.client.client import Client
+from tests.helpers.quiet_streams import TIMEOUT_S, Story, tell
+
+Kind = tuple[Callable[[Client], Handle], Callable[[Any], Awaitable[Held]]]
+"""Opens a primitive, and waits for a grant of it that excludes all others."""
+KINDS: dict[str, Kind] = {
+    "lock": (lambda client: client.lock("it"), lambda it: it.acquire()),
+    "writer": (lambda client: client.read_write_lock("it"), lambda it: it.write().acquire()),
+    "permits": (lambda client: client.semaphore("it", permits=3), lambda it: it.acquire(2)),
+    "term": (lambda client: client.election("it"), lambda it: it.stand()),
+    "key": (lambda client: client.map("it", partitions=3), lambda it: it.lock("key").acquire()),
+    "pinned key": (lambda client: client.map("it", pinned=True), lambda it: it.lock("key").acquire()),
+    "member": (lambda client: client.group("it"), lambda it: it.join("id")),
+}
+each_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
+TOLD_S = 0.7
+
+
+@each_kind
+@pytest.mark.parametrize("is_one_client", [False, True], ids=["three clients", "three tasks"])
+def test_the_block_is_cancelled_and_the_next_holder_comes_behind_it(kind: Kind, is_one_client: bool) -> None:
+    async def story(world: Story) -> None:
+        opened, take = kind
+        clients = await world.clients(1) * 3 if is_one_client else await world.clients(3)
+        holder, deleter, waiter = map(opened, clients)
+        seen: list[str] = []
+        tokens: list[int] = []
+
+        async def hold(task_status: trio.TaskStatus[None]) -> None:
+            with pytest.raises(Deposed if kind is KINDS["term"] else SessionLost):
+                async with await take(holder) as grant:
+                    tokens.append(grant.token)
+                    task_status.started()
+                    try:
+                        await trio.sleep_forever()
+                    finally:
+                        assert trio.current_time() - began < TOLD_S
+                        with trio.CancelScope(shield=True):
+                            await trio.sleep(2)
+                        assert (grant.state, grant.remaining()) == ("lost", 0)
+                        seen.append("left")
+
+        async def wait() -> None:
+            tokens.append((await take(waiter)).token)
+            seen.append("granted")
+
+        async with trio.open_nursery() as tasks:
+            await tasks.start(hold)
+            began = trio.current_time()
+            tasks.start_soon(wait)
+            assert await deleter.delete()
+        assert seen == ["left", "granted"]
+        assert tokens[0] < tokens[1]
+        assert trio.current_time() - began < TIMEOUT_S / 2, "it need not wait for the promised time"
+
+    tell(story)
+
+
+@each_kind
+def test_a_grant_that_is_never_released_keeps_its_promise_and_no_more(kind: Kind) -> None:
+    async def story(world: Story) -> None:
+        opened, take = kind
+        holder, deleter, other = await world.clients(3)
+        grant, bystander = await take(opened(holder)), await holder.lock("another").acquire()
+        await trio.sleep(5)
+        promised = trio.current_time() + grant.remaining()
+        world.tasks.start_soon(opened(deleter).delete)
+        await trio.sleep(TOLD_S)
+        assert grant.lost
+        await take(opened(other))
+        assert promised <= trio.current_time() < promised + TIMEOUT_S / 2
+        assert bystander.state == "connected"
+
+    tell(story)
+
+
+@pytest.mark.parametrize("name", [name for name in KINDS if name != "term"])
+def test_a_holder_that_deletes_has_let_go_and_its_block_goes_on(name: str) -> None:
+    async def story(world: Story) -> None:
+        opened, take = KINDS[name]
+        holder, other = map(opened, await world.clients(2))
+        async with await take(holder):
+            await trio.sleep(1)
+            with trio.fail_after(TOLD_S):
+                assert await holder.delete()
+                await take(other)
+            await trio.sleep(1)
+
+    tell(story)
+
+
+def test_a_block_that_loses_one_of_its_locks_releases_all_without_their_delay() -> None:
+    async def story(world: Story) -> None:
+        holder, other = await world.clients(2)
+        with pytest.raises(SessionLost, match="was deleted"):
+            async with holder.locks("a", "b", delay=60):
+                await other.lock("a").delete()
+                await trio.sleep_forever()
+        assert await other.locks("a", "b").try_acquire() is not None
+
+    tell(story)
+
+
+def test_a_dead_holder_keeps_a_deleted_lock_for_its_lease_and_its_delay() -> None:
+    async def story(world: Story) -> None:
+        holder, other = await world.clients(2)
+        grant = await holder.lock("it", delay=5).acquire()
+        promised = trio.current_time() + grant.remaining()
+        world.processes[holder].die(silently=True)
+        assert await other.lock("it").delete()
+        assert not await other.lock("it").delete()
+        assert not await other.exists("it")
+        assert [one async for one in other.primitives()] == []
+        assert await other.lock("it").try_acquire() is None
+        await other.lock("it").acquire()
+        assert trio.current_time() >= promised + 5
+
+    tell(story)
+
+
+def test_a_worker_is_told_that_its_queue_is_deleted_and_does_not_create_it_again() -> None:
+    async def story(world: Story) -> None:
+        worker, deleter = await world.clients(2)
+        queue = worker.work_queue("it")
+        await deleter.work_queue("it", attempts=3).submit("task")
+        task = await queue.take()
+        await deleter.work_queue("it").delete()
+        with trio.fail_after(TOLD_S), pytest.raises(SessionLost):
+            async with task:
+                await trio.sleep_forever()
+        await trio.sleep(1)
+        assert not await deleter.exists("it")
+
+    tell(story)
+
+
+def test_a_release_does_not_create_a_deleted_name_again() -> None:
+    async def story(world: Story) -> None:
+        worker, deleter = await world.clients(2)
+        queue = worker.work_queue("it")
+        await deleter.work_queue("it", attempts=3).submit_many(["a", "b", "c"])
+        first, *others = [await queue.take() for _ in range(3)]
+        await deleter.work_queue("it").delete()
+        assert not await first.complete()
+        assert await queue.complete_many(others) == [False, False]
+        assert not await deleter.exists("it")
+
+    tell(story)
+
+
+def test_waiters_create_the_name_with_the_settings_that_it_had() -> None:
+    async def story(world: Story) -> None:
+        owner, waiter = await world.clients(2)
+        permits, entries = owner.semaphore("permits", permits=3), owner.map("entries", partitions=3)
+        queue = owner.queue("queue", capacity=1)
+        await permits.acquire(3)
+        await entries.lock("key").acquire()
+        await queue.poll()
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(waiter.semaphore("permits").acquire, 2)
+            tasks.start_soon(waiter.map("entries").lock("key").acquire)
+            tasks.start_soon(waiter.queue("queue").take)
+            await trio.sleep(1)
+            for handle in (permits, entries, queue):
+                assert await handle.delete()
+            await trio.sleep(1)
+            await owner.queue("queue", capacity=1).offer("for the waiter")
+        assert await permits.available() == 1
+        assert await entries.lock("key").try_acquire() is None
+
+    tell(story)
+
+
+def test_a_deleted_semaphore_gets_other_settings_when_its_holders_have_let_go() -> None:
+    async def story(world: Story) -> None:
+        holder, other = await world.clients(2)
+        permit = await holder.semaphore("it", permits=1).acquire()
+        promised = trio.current_time() + permit.remaining()
+        await other.semaphore("it").delete()
+        await other.semaphore("it", permits=5).acquire(5)
+        assert trio.current_time() >= promised
+
+    tell(story)
+
+
+def test_quick_holds_log_nothing_but_their_commands_and_long_ones_do_not_count_as_waiting() -> None:
+    async def story(world: Story) -> None:
+        (client,) = await world.clients(1)
+        lock, tokens = client.lock("it"), []
+        for _ in range(30):
+            async with lock as grant:
+                tokens.append(grant.token)
+                await trio.sleep(0.1)
+        assert tokens == list(range(tokens[0], tokens[0] + 60, 2))
+        async with lock:
+            await trio.sleep(2)
+            (session,) = (await client.admin("sessions", 1, 0))["sessions"]
+            assert session["waiting"] == 0
+        await trio.sleep(60)
+        assert (await client.admin("sessions", 1, 0))["sessions"] == [], "nothing keeps the lease"
+
+    tell(story, groups=1)
