@@ -176,8 +176,8 @@ class Merge(Generic[T]):
 
 def several(given: Iterable[T], call: str, noun: str) -> Iterable[T]:
     """Returns ``given``, the argument of ``call``. Raises TypeError if it is a single value, such as a text,
-    which Python would take apart."""
-    if isinstance(given, (str, bytes, bytearray)) or (noun != "keys" and isinstance(given, Mapping)):
+    which Python would take apart. A dict is a single one among "values"; elsewhere it means its keys."""
+    if isinstance(given, (str, bytes, bytearray)) or (noun == "values" and isinstance(given, Mapping)):
         raise TypeError(f"{call} takes several {noun}, such as a list, not a single {type(given).__name__}")
     return given
 

@@ -452,7 +452,7 @@ class Map(KeyedHandle):
     async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, Value]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
         of one partition is read at one moment."""
-        names = list(dict.fromkeys(keys))
+        names = list(dict.fromkeys(several(keys, "get_many", "keys")))
         encoded = [encode_key(name) for name in names]
         contents = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
         return {
@@ -463,6 +463,8 @@ class Map(KeyedHandle):
     async def put_many(self, items: Mapping[Key, Value], *, ttl: float | None = None) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
         partition, and is atomic. If the call fails, some commands may have taken effect."""
+        if not hasattr(items, "values"):
+            raise TypeError(f"put_many takes a dict of keys and values, not a {type(items).__name__}")
         encoded = [encode_key(key) for key in items]
         values = [encode_value(value) for value in items.values()]
         await send_many(self._port, self._ref, Op.PUT_MANY, to_ttl_ms(ttl), encoded, values)

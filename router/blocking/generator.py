@@ -253,10 +253,11 @@ class Writer:
 
     def _passed(self, module: Module, one: ast.arg) -> str:
         """An argument as it is passed on. The client's thread must not run what a lazy iterable does."""
-        element = _element(one.annotation, "Iterable")
+        options = () if one.annotation is None else _options(one.annotation)
+        element = next(filter(None, (_element(option, "Iterable") for option in options)), None)
         if element is None:
             return one.arg
-        return f"self._inners({one.arg})" if self._is_twin(element, module) else f"list({one.arg})"
+        return f"self.{'_inners' if self._is_twin(element, module) else '_copied'}({one.arg})"
 
     def _parameter(self, module: Module, one: ast.arg, default: ast.expr | None) -> str:
         shown = one.arg if one.annotation is None else f"{one.arg}: {self._type(one.annotation, module)}"

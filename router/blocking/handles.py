@@ -602,7 +602,7 @@ class Map(KeyedHandle):
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
         of one partition is read at one moment.
         """
-        return self._call(timeout, "get_many", list(keys), read=read)
+        return self._call(timeout, "get_many", self._copied(keys), read=read)
 
     def put_many(
         self, items: Mapping[Key, codec.Value], *, ttl: float | None = None, timeout: float | None = None
@@ -927,20 +927,20 @@ class Set(KeyedHandle):
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
         elements of one partition and is atomic. If the call fails, some elements may have been added.
         """
-        return self._call(timeout, "add_all", list(elements), ttl=ttl)
+        return self._call(timeout, "add_all", self._copied(elements), ttl=ttl)
 
     def discard_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
         """Removes the elements and returns how many the set had, in commands like those of
         :meth:`add_all`.
         """
-        return self._call(timeout, "discard_all", list(elements))
+        return self._call(timeout, "discard_all", self._copied(elements))
 
     def retain_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
         fails, some elements may have been removed.
         """
-        return self._call(timeout, "retain_all", list(elements))
+        return self._call(timeout, "retain_all", self._copied(elements))
 
     def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
         """Returns the number of elements. Each partition is counted at its own moment."""
@@ -1012,7 +1012,7 @@ class Queue(Handle):
         side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
         how many elements were appended before.
         """
-        return self._call(timeout, "offer_many", list(values))
+        return self._call(timeout, "offer_many", self._copied(values))
 
     def poll(self, default: Any = None, *, timeout: float | None = None) -> codec.Value:
         """Removes the first element and returns it, or ``default`` if there is none."""
@@ -1213,7 +1213,7 @@ class List(Handle):
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
         the call fails, the first commands may have taken effect.
         """
-        return self._call(timeout, "extend", list(values))
+        return self._call(timeout, "extend", self._copied(values))
 
     def get(self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None) -> codec.Value:
         """Returns the element at ``index``. Raises IndexError if there is none."""
@@ -1354,7 +1354,9 @@ class WorkQueue(Handle):
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none.
         """
-        return self._call(timeout, "submit_many", list(values), priority=priority, delay=delay, ttl=ttl)
+        return self._call(
+            timeout, "submit_many", self._copied(values), priority=priority, delay=delay, ttl=ttl
+        )  # fmt: skip
 
     def work(
         self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
@@ -1672,7 +1674,7 @@ class CounterMap(KeyedHandle):
         """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
         partition is read at one moment.
         """
-        return self._call(timeout, "get_many", list(keys), read=read)
+        return self._call(timeout, "get_many", self._copied(keys), read=read)
 
     def set(self, key: Key, n: int, *, timeout: float | None = None) -> int:
         """Sets the number of ``key`` and returns the revision of the change."""
@@ -1709,7 +1711,7 @@ class CounterMap(KeyedHandle):
         A command changes up to 150 keys of one partition, all of them or none. Raises OverflowRefused like
         :meth:`add`. If the call fails, some commands may have taken effect.
         """
-        return self._call(timeout, "add_many", counts)
+        return self._call(timeout, "add_many", self._copied(counts))
 
     def discard(self, key: Key, n: int = 1, *, timeout: float | None = None) -> int:
         """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the
@@ -1847,7 +1849,7 @@ class Multimap(Handle):
         command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
         commands may have taken effect.
         """
-        return self._call(timeout, "put_many", list(items))
+        return self._call(timeout, "put_many", self._copied(items))
 
     def remove(self, key: Key, value: codec.Value, *, timeout: float | None = None) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
@@ -1863,7 +1865,7 @@ class Multimap(Handle):
         That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
         :meth:`put_many`; if the call fails, some may be missing.
         """
-        return self._call(timeout, "replace_values", key, list(values))
+        return self._call(timeout, "replace_values", key, self._copied(values))
 
     def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
         """Returns the number of all values. Each partition is counted at its own moment."""
@@ -2528,7 +2530,7 @@ class Log(Handle):
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
         and 1 MiB, all of them side by side or none.
         """
-        return self._call(timeout, "append_many", list(values))
+        return self._call(timeout, "append_many", self._copied(values))
 
     def get(
         self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None
@@ -2922,7 +2924,9 @@ class Kv(Handle):
 
             kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
         """
-        return self._call(timeout, "transact", list(checks), list(then), list(otherwise))
+        return self._call(
+            timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
+        )  # fmt: skip
 
     def range(
         self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
@@ -3153,7 +3157,9 @@ class Etcd(Handle):
         rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
         Raises CommandRefused with etcd's own text, and TooLarge beyond 1.5 MiB.
         """
-        return self._call(timeout, "transact", list(checks), list(then), list(otherwise))
+        return self._call(
+            timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
+        )  # fmt: skip
 
     def range(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager
 from copy import copy
@@ -97,6 +97,13 @@ class Remote:
         if isinstance(inner, list):
             return [self._adopt(one) for one in inner]
         return None if inner is None else _KINDS[type(inner).__name__](self._sessions, None, inner)
+
+    def _copied(self, given: Any) -> Any:
+        """The elements of an iterable, taken in the calling thread. Texts, dicts and tuples keep their type,
+        since the async method may refuse them as a single thing."""
+        if isinstance(given, str | bytes | bytearray | tuple) or not isinstance(given, Iterable):
+            return given
+        return dict(given) if isinstance(given, Mapping) else list(given)
 
     def _inners(self, given: Iterable[Any]) -> list[Any]:
         """The async objects that blocking ones stand for. The async method refuses what is neither."""

@@ -421,3 +421,30 @@ def test_items_that_come_together_with_the_end_are_not_lost(
 
     monkeypatch.setattr(Feed, "first", look_slowly)
     assert sorted(elements.elements()) == [0, 1, 2]  # type: ignore[type-var]  # all are ints
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "work_queue.submit_many", "queue.offer_many", "list.extend", "log.append_many", "set.add_all",
+        "set.discard_all", "set.retain_all", "sorted_set.add_all", "map.get_many", "map.put_many",
+        "map.wait_for", "sorted_map.get_many", "counter_map.get_many", "multimap.put_many",
+    ],
+)  # fmt: skip
+def test_a_call_that_takes_many_things_does_not_take_a_text_apart(client: Client, call: str) -> None:
+    kind, method = call.split(".")
+    handle = getattr(client, kind)(f"unsplit {call}")
+    takes_values = kind in ("work_queue", "queue", "list", "log", "multimap")
+    for wrong in ("abc", b"abc", {"ab": 1}) if takes_values else ("abc", b"abc"):
+        with pytest.raises(TypeError, match=f"{method} takes"):
+            getattr(handle, method)(wrong, timeout=GUARD_S)
+    assert not handle.exists()
+
+
+def test_a_lazy_iterable_runs_in_the_calling_thread(client: Client) -> None:
+    counts, threads = client.counter_map("lazily counted"), client.set("lazily added")
+    counts.add_many(threading.get_ident() for _ in range(2))
+    counts.add_many({threading.get_ident(): 5})
+    threads.add_all(threading.get_ident() for _ in range(2))
+    assert counts.get(threading.get_ident()) == 7
+    assert threads.contains(threading.get_ident())
