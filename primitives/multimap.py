@@ -35,7 +35,7 @@ def _key(place: bytes) -> Any:
 
 
 def _pair(item: tuple[Key, Value]) -> tuple[bytes, bytes]:
-    if isinstance(item, (str, bytes)):
+    if isinstance(item, (str, bytes, int)):
         raise TypeError(f"put_many takes pairs of a key and a value, not {item!r}")
     key, value = item
     return encode_key(key), encode_value(value)
@@ -173,7 +173,7 @@ class Multimap(WatchedHandle):
         commands may have taken effect."""
         if isinstance(items, Mapping):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
-        pairs = [_pair(item) for item in several(items, "put_many", "pairs")]
+        pairs = [_pair(item) for item in items]
         keys, values = [key for key, _ in pairs], [value for _, value in pairs]
         answers = await send_many(self._port, self._ref, Op.PUT, None, keys, values)
         return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
