@@ -212,14 +212,17 @@ async def test_a_store_that_fails_cancels_the_block_and_says_why(
 
 
 @both_loops
-async def test_a_founder_with_another_list_ends_the_younger_block(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_stacked", [False, True])
+async def test_a_founder_with_another_list_ends_the_younger_block(tmp_path: Path, is_stacked: bool) -> None:
     chosen = configs(tmp_path, "n1", "n2")
     ended: list[str] = []
     one_ended = anyio.Event()
 
     async def live(config: quorate.ReplicaConfig) -> None:
         try:
-            async with quorate.Replica(config):
+            async with AsyncExitStack() if is_stacked else quorate.Replica(config) as stack:
+                if isinstance(stack, AsyncExitStack):
+                    await stack.enter_async_context(quorate.Replica(config))
                 one_runs.set()
                 await anyio.sleep_forever()
         except quorate.StartError as error:
