@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+import weakref
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from types import TracebackType
 from typing import Final
-from weakref import WeakKeyDictionary
 
 import anyio
 
@@ -65,8 +65,8 @@ class _Entries:
 _REENTRANT: Final = "the client counts the grants of a reentrant lock: open it without reentrant=True"
 _SEVERAL: Final = "it concerns several locks: give a step for each"
 _Place = tuple[str, str, object]
-"""Namespace and name of a lock, and the caller that holds it."""
-_ENTERED: Final[WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] = WeakKeyDictionary()
+"""Namespace and name of a lock, and a weak reference to the caller that holds it."""
+_ENTERED: Final[weakref.WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] = weakref.WeakKeyDictionary()
 """By client: the tasks and threads that are in reentrant locks."""
 
 
@@ -153,7 +153,7 @@ class Lock(Handle, Acquirer[Grant]):
             granted = await self._acquire(wait=wait)
             return None if granted is None else Grant(self._port, self._ref, *granted)
         not_in_transactions(self._port, _REENTRANT)
-        places = [(self.namespace, self._ref.name, caller) for caller in current_callers()]
+        places = [(self.namespace, self._ref.name, weakref.ref(caller)) for caller in current_callers()]
         of_client = _ENTERED.setdefault(self._port, {})
         held = (of_client[place] for place in places if place in of_client)
         entries = next((one for one in held if one.lease.state != LeaseState.LOST), None)

@@ -69,7 +69,7 @@ class Catalog:
         driver = self._driver
         call = driver.core.catalog.delete(driver.begin(), ref)
         places, caller = driver.holds.of((ref.namespace, ref.name)), current_callers()[-1]
-        own = [holder for place in places for holder in place.holders if holder.caller is caller]
+        own = [holder for place in places for holder in place.holders if holder.caller() is caller]
         for holder in own:
             holder.is_deleting = True
         try:

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from types import TracebackType
 from typing import Final, Protocol
+from weakref import ref
 
 from quorate.primitives.callers import current_callers
 from quorate.primitives.errors import ClientClosed, Code, Overloaded
@@ -92,8 +93,9 @@ class HeldPartition(HeldLease):
         self._place = place
         self._count = 0
         self._entered: Final[list[LeaseGuard]] = []
-        self.caller = current_callers()[-1]
-        """The task or thread that got the grant, or runs its block."""
+        self.caller = ref(current_callers()[-1])
+        """The task or thread that got the grant, or runs its block. Weak, because the error of a task that
+        has ended may keep a generator with the block from being closed."""
         self.is_deleting = False
         """Whether that one deletes the primitive itself. It lets go by that, and its block goes on."""
 
@@ -113,7 +115,7 @@ class HeldPartition(HeldLease):
 
     def guard(self, scope: Cancellable) -> LeaseGuard:
         """Returns a context manager that cancels ``scope`` when the lease is lost."""
-        self.caller = current_callers()[-1]
+        self.caller = ref(current_callers()[-1])
         return _PartitionGuard(self, self._entered, self._lease, self._clock, scope, self._guards)
 
     def hold(self) -> None:

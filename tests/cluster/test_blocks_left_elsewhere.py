@@ -110,14 +110,15 @@ async def test_another_task_closes_an_exit_stack(url: str) -> None:
 
 @pytest.mark.filterwarnings("ignore:Async generator:ResourceWarning")
 @both_loops
-async def test_the_generator_of_a_reader_that_failed_is_collected(url: str) -> None:
+@pytest.mark.parametrize("reentrant", [False, True])
+async def test_the_generator_of_a_reader_that_failed_is_collected(url: str, reentrant: bool) -> None:
     async def read() -> None:
         generator = rows(lock)
         await anext(generator)
         raise KeyError
 
     async with connected(url) as client:
-        lock = client.lock("lock")
+        lock = client.lock("lock", reentrant=reentrant)
         with pytest.raises(ExceptionGroup):
             await in_other_task(read)
         await anyio.wait_all_tasks_blocked()
