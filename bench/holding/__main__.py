@@ -16,11 +16,11 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from quorate import blocking
 from quorate.bench.holding.holders import Holders
 from quorate.bench.programs.arguments import count, number, option
 from quorate.bench.programs.ending import failing_in_one_line
 from quorate.bench.workloads.histories import HistoryViolation
+from quorate.router.blocking.client import connect as connect_blocking
 
 PAUSES_SECONDS: Final = (0, 1, 5, 12, 35)
 """After a change: slots return at once, and before or after idle rows and leases have expired."""
@@ -40,7 +40,7 @@ def change_groups(url: str, turn: int, dice: random.Random) -> None:
     if turn % 2 == 0:
         _command(url, "group", "add")
         return
-    with blocking.connect(url) as client:
+    with connect_blocking(url) as client:
         groups = sorted(set(client.shard_map().owners))
     _command(url, "group", "remove", str(dice.choice((groups[-1], dice.choice(groups)))))
 

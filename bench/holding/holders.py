@@ -12,8 +12,8 @@ from typing import Any, Final
 
 import anyio
 
-from quorate import blocking
 from quorate.bench.workloads.histories import HistoryViolation
+from quorate.router.blocking.client import connect as connect_blocking
 from quorate.router.client.client import connect
 
 STYLES: Final = ("trio", "asyncio", "threads")
@@ -77,7 +77,7 @@ class Holders:
         if style != "threads":
             anyio.run(self._run_on_loop, number, backend=style)
             return
-        with blocking.connect(self._url) as client, suppress(StopIteration):
+        with connect_blocking(self._url) as client, suppress(StopIteration):
             script = self._script(client, number)
             step = next(script)
             while True:
