@@ -13,6 +13,7 @@ from quorate.primitives.errors import SessionLost
 from quorate.primitives.handle import Handle
 from quorate.primitives.holding import Held
 from quorate.router.client.client import Client
+from quorate.router.slots import slot_of_name
 from tests.helpers.quiet_streams import TIMEOUT_S, Story, tell
 
 Kind = tuple[Callable[[Client], Handle], Callable[[Any], Awaitable[Held]]]
@@ -111,6 +112,34 @@ def test_a_block_that_loses_one_of_its_locks_releases_all_without_their_delay() 
                 await other.lock("a").delete()
                 await trio.sleep_forever()
         assert await other.locks("a", "b").try_acquire() is not None
+
+    tell(story)
+
+
+def test_holders_are_told_and_locks_wait_for_them_while_slots_move() -> None:
+    async def story(world: Story) -> None:
+        holder, other = await world.clients(2)
+        grant = await holder.lock("it").acquire()
+        shard_map = await other.shard_map()
+        slot = slot_of_name(shard_map.salt, "", "it")
+
+        async def move() -> None:
+            target = 3 - (await other.shard_map()).group(slot)
+            await other.admin("slot-move", target, slot, slot)
+            while (await other.shard_map()).group(slot) != target:
+                await trio.sleep(0.1)
+
+        await trio.sleep(1)
+        await move()
+        await trio.sleep(1)
+        promised = trio.current_time() + grant.remaining()
+        await other.lock("it").delete()
+        await trio.sleep(TOLD_S)
+        assert grant.lost
+        await move()
+        assert await other.lock("it").try_acquire() is None
+        await (await other.lock("it").acquire()).release()
+        assert promised <= trio.current_time() < promised + TIMEOUT_S / 2
 
     tell(story)
 
