@@ -132,6 +132,12 @@ def listed_row(slot: int, found: Found) -> bytes:
     return _LISTED.pack(slot, found.revision, found.type, _DELETING if drains else found.partitions)
 
 
+def is_listed(ctx: CatalogContext, row: bytes) -> bool:
+    """Whether listings show the name with this row. They hide one whose deletion is answered."""
+    _, _, type_, partitions = _LISTED.unpack(row)
+    return partitions != _DELETING or not ctx.holds_only(type_)
+
+
 def decode_listed_row(row: bytes) -> tuple[int, int, int, int]:
     """Decodes what :func:`listed_row` returned: slot, revision, type and partitions."""
     slot, revision, type, partitions = _LISTED.unpack(row)
@@ -440,8 +446,7 @@ def _list(ctx: CatalogContext, args: list[Any]) -> Result:
             break
         last = key[len(space) :]
         slot, revision, type_, partitions = _LISTED.unpack(row)
-        is_hidden = partitions == _DELETING and ctx.holds_only(type_)
-        if not is_hidden and (not wanted_type or type_ == wanted_type):
+        if is_listed(ctx, row) and (not wanted_type or type_ == wanted_type):
             listed = pack([last.decode(), slot, revision, type_, partitions & ~_DELETING])
             rows.append(U32.pack(len(listed)) + listed)
             size += len(listed)

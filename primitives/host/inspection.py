@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.claims import Claim
+from quorate.primitives.host.catalog import is_listed
 from quorate.primitives.host.context import HOLDER, HostContext
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.instances import Instances
@@ -97,11 +98,12 @@ class Inspection:
         if catalog is None:
             return counted, None
         self._tables.begin_query()
-        for key, _ in catalog.table(GROUP_NAMES).scan(start):
+        for key, row in catalog.table(GROUP_NAMES).scan(start):
             if not names_max or len(counted) >= namespaces_max:
                 return counted, key
-            namespace = key[: key.index(b"\0")].decode()
-            counted[namespace] = counted.get(namespace, 0) + 1
+            if is_listed(self._context, row):
+                namespace = key[: key.index(b"\0")].decode()
+                counted[namespace] = counted.get(namespace, 0) + 1
             names_max -= 1
         return counted, None
 

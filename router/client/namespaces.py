@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from itertools import islice
 from typing import Final, NamedTuple
 
@@ -127,7 +127,7 @@ class Namespaces:
         many it has deleted; ``progress`` gets that number whenever a deletion has ended."""
         space, driver, core = check_namespace(namespace), self._driver, self._driver.core
         under_way: deque[tuple[Reference, Call, int]] = deque()
-        deleted = load = 0
+        catalog, deleted, load = Catalog(driver), 0, 0
 
         async def finish_down_to(limit: int) -> None:
             nonlocal deleted, load
@@ -140,9 +140,13 @@ class Namespaces:
                     progress(deleted)
 
         try:
-            async with aclosing(Catalog(driver).listed(space, "", 0)) as names:
+            async with aclosing(catalog.listed(space, "", 0)) as names:
                 async for one in names:
                     ref = Reference(space, one.name, one.type, None, None)
+                    if driver.holds.of((space, one.name)):  # This client has to let go of it, too.
+                        with suppress(TypeMismatch):  # As in _has_deleted.
+                            deleted += await catalog.delete(ref)
+                        continue
                     weight = PARTITIONED_WEIGHT if one.partitions else 1
                     under_way.append((ref, core.catalog.delete(driver.begin(), ref), weight))
                     load += weight

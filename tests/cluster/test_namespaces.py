@@ -58,6 +58,26 @@ async def test_a_namespace_is_deleted_with_all_kinds_of_names_and_no_other_is(no
                 await client.delete_namespace(None)  # type: ignore[arg-type]
 
 
+async def test_holders_in_a_deleted_namespace_are_told_before_another_client_gets_their_lock(
+    node: Node,
+) -> None:
+    with trio.fail_after(GUARD_S):
+        async with (
+            quorate.connect(node.url, namespace="held", session_timeout=GUARD_S) as holder,
+            quorate.connect(node.url, namespace="held") as client,
+        ):
+            grant = await holder.lock("theirs").acquire()
+            async with client.lock("own"), client.map("own keys").lock("key"):
+                assert await client.delete_namespace("held") == 3
+                await trio.lowlevel.checkpoint()
+            assert await counts(client, "held") == []
+            assert await client.lock("theirs").try_acquire() is None
+            while not grant.lost:
+                await trio.sleep(0.05)
+            await grant.release()
+            assert (await client.lock("theirs").acquire()).token > grant.token
+
+
 async def test_namespaces_beyond_a_page_are_listed_once() -> None:
     names = [f"n{number:03}" for number in range(NAMESPACES_MAX + 5)]
     with cluster(1, groups=1) as running, trio.fail_after(GUARD_S):
