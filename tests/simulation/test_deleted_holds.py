@@ -126,7 +126,7 @@ def test_holders_are_told_and_locks_wait_for_them_while_slots_move() -> None:
         async def move() -> None:
             target = 3 - (await other.shard_map()).group(slot)
             await other.admin("slot-move", target, slot, slot)
-            while (await other.shard_map()).group(slot) != target:
+            while (await other.shard_map()).group(slot) != target:  # noqa: ASYNC110  # no event says so
                 await trio.sleep(0.1)
 
         await trio.sleep(1)
