@@ -10,7 +10,7 @@ from quorate.primitives.gathering import beforehand, check_whole
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
 from quorate.primitives.list_machine import INSERT_MANY_MAX, INSERTED, ListMachine, Op, QueryOp
-from quorate.primitives.many import Walk, fitting, several
+from quorate.primitives.many import Walk, fitting
 from quorate.primitives.pages import decode_page
 from quorate.primitives.position import Position
 from quorate.primitives.records import U64
@@ -85,7 +85,7 @@ class List(WatchedHandle):
     async def extend(self, values: Iterable[Value]) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
         the call fails, the first commands may have taken effect."""
-        encoded = [encode_value(value) for value in several(values, "extend", "values")]
+        encoded = [encode_value(value) for value in values]
         start = 0
         while start < len(encoded):
             part = encoded[start : start + INSERT_MANY_MAX]

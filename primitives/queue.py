@@ -10,7 +10,7 @@ from quorate.primitives.errors import Code, Overloaded
 from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.many import Walk, fitting, several
+from quorate.primitives.many import Walk, fitting
 from quorate.primitives.position import Position
 from quorate.primitives.queue_machine import OFFER_MANY_MAX, Op, QueryOp, QueueMachine
 from quorate.primitives.records import U64
@@ -103,7 +103,7 @@ class Queue(WatchedHandle):
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
         side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
         how many elements were appended before."""
-        encoded = [encode_value(value) for value in several(values, "offer_many", "values")]
+        encoded = [encode_value(value) for value in values]
         start = 0
         while start < len(encoded):
             end = min(start + OFFER_MANY_MAX, len(encoded))

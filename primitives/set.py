@@ -19,7 +19,7 @@ from quorate.primitives.handle import (
     to_ttl_ms,
     together,
 )
-from quorate.primitives.many import Walk, everywhere, head, several
+from quorate.primitives.many import Walk, everywhere, head
 from quorate.primitives.records import U32, U64
 from quorate.primitives.set_machine import MANY_MAX, Op, QueryOp, SetMachine
 from quorate.primitives.watch import EventShape
@@ -108,20 +108,18 @@ class Set(KeyedHandle):
     async def add_all(self, elements: Iterable[Key], *, ttl: float | None = None) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
         elements of one partition and is atomic. If the call fails, some elements may have been added."""
-        elements = several(elements, "add_all", "elements")
         return await self._many(Op.ADD_ALL, elements, [to_ttl_ms(ttl)], create=True)
 
     async def discard_all(self, elements: Iterable[Key]) -> int:
         """Removes the elements and returns how many the set had, in commands like those of
         :meth:`add_all`."""
-        elements = several(elements, "discard_all", "elements")
         return await self._many(Op.DISCARD_ALL, elements, [], create=False)
 
     async def retain_all(self, elements: Iterable[Key]) -> int:
         """Removes all other elements and returns how many it removed. A command goes through up to 200
         elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
         fails, some elements may have been removed."""
-        encoded = _encoded(several(elements, "retain_all", "elements"))
+        encoded = _encoded(elements)
         partitions = await self._port.partitions(self._ref)
         if partitions is None:
             return 0

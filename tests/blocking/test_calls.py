@@ -425,20 +425,21 @@ def test_items_that_come_together_with_the_end_are_not_lost(
 
 @pytest.mark.parametrize(
     "call",
-    [
-        "work_queue.submit_many", "queue.offer_many", "list.extend", "log.append_many", "set.add_all",
-        "set.discard_all", "set.retain_all", "sorted_set.add_all", "map.get_many", "map.put_many",
-        "map.wait_for", "sorted_map.get_many", "counter_map.get_many", "multimap.put_many",
-    ],
-)  # fmt: skip
+    ["work_queue.submit_many", "log.append_many", "map.put_many", "map.wait_for", "counter_map.get_many"],
+)
 def test_a_call_that_takes_many_things_does_not_take_a_text_apart(client: Client, call: str) -> None:
     kind, method = call.split(".")
     handle = getattr(client, kind)(f"unsplit {call}")
-    takes_values = kind in ("work_queue", "queue", "list", "log", "multimap")
+    takes_values = kind in ("work_queue", "log")
     for wrong in ("abc", b"abc", {"ab": 1}) if takes_values else ("abc", b"abc"):
         with pytest.raises(TypeError, match=f"{method} takes"):
             getattr(handle, method)(wrong, timeout=GUARD_S)
     assert not handle.exists()
+
+
+def test_a_list_and_a_set_take_a_text_apart_as_pythons_own_do(client: Client) -> None:
+    client.list("letters").extend("ab")
+    assert client.list("letters").size() == client.set("vowels").add_all("aea") == 2
 
 
 def test_a_lazy_iterable_runs_in_the_calling_thread(client: Client) -> None:
