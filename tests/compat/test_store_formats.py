@@ -13,6 +13,7 @@ from tests.compat import (
     state_of_level_5,
     state_of_level_6,
     state_of_level_7,
+    state_of_level_8,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -83,3 +84,12 @@ async def test_a_store_of_level_7_opens_with_limits_members_and_transactions(tmp
     with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_7.check(client)
+
+
+async def test_a_store_of_level_8_opens_with_joined_rows_and_deleted_locks_that_are_held(
+    tmp_path: Path,
+) -> None:
+    unpack(FIXTURES / "store_level_8.tar.xz", tmp_path)
+    with trio.fail_after(GUARD_S):
+        async with quorate.embedded(tmp_path / "data") as client:
+            await state_of_level_8.check(client)
