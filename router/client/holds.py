@@ -32,6 +32,8 @@ LEVEL_ASKED_MS: Final = 2000
 STARTS_A_TICK_MAX: Final = 1000
 ATTENDED_MAX: Final = 16_384
 """Partitions that a client attends at a time. Each ATTEND counts as one of its calls under way."""
+ATTENDED_A_SLOT_MAX: Final = 256
+"""The same in one slot, where each takes the room of a call that waits."""
 NEVER: Final = 1 << 62
 
 
@@ -167,7 +169,7 @@ class _PartitionGuard(LeaseGuard):
 class Holds:
     """The places of a client."""
 
-    __slots__ = ("_attended", "_driver", "_due", "_level_ms", "_places", "tick_ms")
+    __slots__ = ("_attended", "_driver", "_due", "_in_slots", "_level_ms", "_places", "tick_ms")
 
     def __init__(self, driver: Driver) -> None:
         self._driver: Final = driver
@@ -176,6 +178,8 @@ class Holds:
         self._due: Final[dict[Place, None]] = {}
         """Those that wait for a tick."""
         self._attended: Final[set[Call]] = set()
+        self._in_slots: Final[dict[int, int]] = {}
+        """Their number in each slot."""
         self._level_ms = 0
         """When to ask for the cluster's level again."""
         self.tick_ms = NEVER
@@ -252,10 +256,18 @@ class Holds:
                 self._drop(place)
             elif place.call is not None:
                 del self._due[place]
-            elif starts and len(self._attended) < ATTENDED_MAX and self._has_level(now_ms):
+            elif starts and self._has_room(place) and self._has_level(now_ms):
                 starts -= 1
                 self._start(place, SessionOp.ATTEND)
         self.tick_ms = now_ms + TICK_MS if self._due else NEVER
+
+    def _has_room(self, place: Place) -> bool:
+        return len(self._attended) < ATTENDED_MAX and self._in_slots.get(place.slot, 0) < ATTENDED_A_SLOT_MAX
+
+    def _unattend(self, call: Call) -> None:
+        if call in self._attended:
+            self._attended.remove(call)
+            self._in_slots[call.slot] -= 1
 
     def _has_level(self, now_ms: int) -> bool:
         """Whether the cluster is known to take ATTEND and LET_GO. If not, asks for its level now and then."""
@@ -286,7 +298,7 @@ class Holds:
     def _stop_attending(self, place: Place) -> None:
         call = place.call
         if call is not None and call in self._attended:
-            self._attended.remove(call)
+            self._unattend(call)
             place.call = None
             self._driver.give_up(call)
 
@@ -317,9 +329,10 @@ class Holds:
             place.call = call
             if op == SessionOp.ATTEND:
                 self._attended.add(call)
+                self._in_slots[place.slot] = self._in_slots.get(place.slot, 0) + 1
 
     def _answered(self, place: Place, call: Call) -> None:
-        self._attended.discard(call)
+        self._unattend(call)
         if place.call is not call:
             return
         place.call = None

@@ -416,13 +416,14 @@ class Registration(SlotCommands):
 
     def _ended(self) -> None:
         """The group reported the end of the registration. Deferred calls that were sent only once wait for
-        their own answer, which may say that they took no effect. Call :meth:`check_lease` first."""
+        their own answer, which may say that they took no effect. An ATTEND does not: its answer may take the
+        whole lease, and would hold up the next registration. Call :meth:`check_lease` first."""
         if self.state is not _READY:
             return
         self._lapse()
         for pipeline in self.pipelines.values():
             for call in pipeline.deferred.values():
-                if call.sends > 1:
+                if call.sends > 1 or call.type == Type.SESSION:
                     self._lose_deferred(call)
 
     def _lapse(self, is_told: bool = True) -> None:

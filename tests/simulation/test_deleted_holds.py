@@ -8,10 +8,12 @@ from typing import Any
 import pytest
 import trio
 
+from quorate.ops.common import administer
 from quorate.primitives.election import Deposed
 from quorate.primitives.errors import SessionLost
 from quorate.primitives.handle import Handle
 from quorate.primitives.holding import Held
+from quorate.primitives.limits import ANSWERS_STORED_MAX
 from quorate.router.client.client import Client
 from quorate.router.slots import slot_of_name
 from tests.helpers.quiet_streams import TIMEOUT_S, Story, tell
@@ -243,3 +245,33 @@ def test_quick_holds_log_nothing_but_their_commands_and_long_ones_do_not_count_a
         assert (await client.admin("sessions", 1, 0))["sessions"] == [], "nothing keeps the lease"
 
     tell(story, groups=1)
+
+
+def test_a_holder_whose_session_is_ended_writes_again_before_its_lock_is_free() -> None:
+    async def story(world: Story) -> None:
+        holder, rival = await world.clients(2)
+        grant = await holder.lock("it").acquire()
+        await trio.sleep(1)  # The holder attends.
+        promised = trio.current_time() + grant.remaining()
+        await administer(rival, "session-end", holder.session.id)
+        while not grant.lost:  # noqa: ASYNC110  # There is no event for it.
+            await trio.sleep(0.1)
+        assert await holder.counter("pages").increment() == 1
+        assert await rival.lock("it").holder() is not None
+        await rival.lock("it").acquire()
+        assert trio.current_time() >= promised
+
+    tell(story, groups=1)
+
+
+@pytest.mark.long("scenarios")
+def test_a_holder_of_many_locks_in_one_slot_can_acquire_more() -> None:
+    async def story(world: Story) -> None:
+        (client,) = await world.clients(1)
+        shop = client.together("shop")
+        for number in range(ANSWERS_STORED_MAX):
+            await shop.lock(f"lock {number}").acquire()
+        await trio.sleep(2)  # The holder attends.
+        assert await shop.lock("one more").try_acquire() is not None
+
+    tell(story)
