@@ -16,7 +16,7 @@ from weakref import ref
 
 import anyio
 
-from quorate.primitives.callers import current_task, is_at_yield, origin_of_block, running_trio
+from quorate.primitives.callers import current_callers, is_at_yield, origin_of_block, running_trio
 from quorate.primitives.cancelling import Canceller, canceller, task_in
 from quorate.primitives.handle import Taking
 
@@ -112,7 +112,7 @@ class _LooseScope:
 
     def __init__(self, generator: FrameType | None) -> None:
         self._generator: Final = generator
-        self._task: Final = ref(current_task())
+        self._task: Final = ref(current_callers()[-1])
         """Weak, because the error of a task that has ended may keep the generator from being closed."""
         self._canceller: Final[Canceller] = canceller(self._task())
         self._delivering: Background | None = None

@@ -9,8 +9,8 @@ sends LET_GO when its program has released the grants, or their promised time is
 neither, and hold on until they release, or delete the primitive themselves.
 
 The caller of a deletion waits if the primitive has contents. The partitions of a map do not know that caller,
-and a former client would wait for itself for ever. So such a deletion waits for a holder at most
-``TIMEOUTS_WAITED`` of its session timeouts.
+and a former client would wait for itself for ever. So such a deletion waits for a former client at most
+``TIMEOUTS_WAITED`` of its session timeouts. It waits for any other holder until that lets go.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorate.primitives.host.layout import ATTENDED, HOST_TARGET, OF_TARGET, Hos
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.machine import OK, Result
-from quorate.primitives.records import U64, SessionOp, encode_answer
+from quorate.primitives.records import LETS_GO, U64, SessionOp, encode_answer
 
 TIMEOUTS_WAITED: Final = 2
 CHECK_MS: Final = 1000
@@ -90,10 +90,11 @@ class Draining:
             self._arm(after_ms, OF_TARGET.pack(HostTimer.DRAIN, _LIMIT, target))
 
     def _evict(self, instance: Instance) -> bool:
-        """Ends a slice of the first holder's holds if its time is over. Returns whether it did."""
+        """Ends a slice of the first holder's holds if it is a former client whose time is over. Returns
+        whether it did."""
         number = self._keeper(instance)
         session = None if number is None else self._sessions.in_slot(instance.key[0], number)
-        if session is None:
+        if session is None or session.count & LETS_GO:
             return False
         waited_ms = self._execution.context.log_time_ms - self._began_ms(instance)
         if waited_ms < TIMEOUTS_WAITED * session.info.timeout_ms:

@@ -70,6 +70,8 @@ class Catalog:
         call = driver.core.catalog.delete(driver.begin(), ref)
         places, caller = driver.holds.of((ref.namespace, ref.name)), current_callers()[-1]
         own = [holder for place in places for holder in place.holders if holder.caller() is caller]
+        for place in places:
+            place.is_doomed = True
         for holder in own:
             holder.is_deleting = True
         try:

@@ -33,7 +33,7 @@ STARTS_A_TICK_MAX: Final = 1000
 ATTENDED_MAX: Final = 16_384
 """Partitions that a client attends at a time. Each ATTEND counts as one of its calls under way."""
 ATTENDED_A_SLOT_MAX: Final = 256
-"""The same in one slot, where each takes the room of a call that waits."""
+"""The same in one slot, whose commands name each as an exception to what they acknowledge."""
 NEVER: Final = 1 << 62
 
 
@@ -62,8 +62,8 @@ class Place:
     """A partition in which the client holds something under one lease."""
 
     __slots__ = (
-        "call", "due_ms", "has_let_go", "holders", "lease", "name", "partition", "primitive", "promised_ms",
-        "slot",
+        "call", "due_ms", "has_let_go", "holders", "is_doomed", "lease", "name", "partition", "primitive",
+        "promised_ms", "slot",
     )  # fmt: skip
 
     def __init__(
@@ -82,6 +82,8 @@ class Place:
         self.promised_ms = 0
         """Until when its holders may rely on their grants, once it is deleted; 0 before."""
         self.has_let_go = False
+        self.is_doomed = False
+        """Whether this client has asked to delete its primitive."""
 
 
 class HeldPartition(HeldLease):
@@ -262,6 +264,8 @@ class Holds:
         self.tick_ms = now_ms + TICK_MS if self._due else NEVER
 
     def _has_room(self, place: Place) -> bool:
+        if place.is_doomed:  # The client's own deletion would wait for it without end.
+            return True
         return len(self._attended) < ATTENDED_MAX and self._in_slots.get(place.slot, 0) < ATTENDED_A_SLOT_MAX
 
     def _unattend(self, call: Call) -> None:

@@ -204,6 +204,11 @@ class Call:
         self.answer = answer
         self.error = error
 
+    @property
+    def is_attend(self) -> bool:
+        """Whether it waits for the deletion of something that the client holds, and not for a grant."""
+        return self.type == Type.SESSION and self.op == SessionOp.ATTEND
+
     def unwrap(self) -> Answer | None:
         """Returns a finished call's answer, or raises its error."""
         if self.error is not None:

@@ -102,7 +102,8 @@ class Dispatcher:
             if call.read:
                 self._reads.add(now_ms, group, call)
                 continue
-            if call.deferred and group.pipeline(call.slot).is_crowded(self.context.settings.deferred_max):
+            waits = call.deferred and not call.is_attend
+            if waits and group.pipeline(call.slot).is_crowded(self.context.settings.deferred_max):
                 self.context.finish(call, None, Overloaded("too many calls wait for grants in one slot"))
                 continue
             group.add(now_ms, call)

@@ -119,11 +119,11 @@ class Pipeline:
         self._next = 1
 
     def is_crowded(self, deferred_max: int) -> bool:
-        """Whether another deferred call would exceed the limit."""
-        sent = len(self.deferred)
-        if sent + len(self.waiting) < deferred_max:
+        """Whether another call that waits for a grant would exceed the limit."""
+        if len(self.deferred) + len(self.waiting) < deferred_max:
             return False
-        return sent + sum(call.deferred for call in self.waiting) >= deferred_max
+        calls = (*self.deferred.values(), *self.waiting)
+        return sum(call.deferred and not call.is_attend for call in calls) >= deferred_max
 
     @property
     def is_drained(self) -> bool:

@@ -423,7 +423,7 @@ class Registration(SlotCommands):
         self._lapse()
         for pipeline in self.pipelines.values():
             for call in pipeline.deferred.values():
-                if call.sends > 1 or call.type == Type.SESSION:
+                if call.sends > 1 or call.is_attend:
                     self._lose_deferred(call)
 
     def _lapse(self, is_told: bool = True) -> None:

@@ -189,6 +189,18 @@ async def test_lost_locks_on_an_exit_stack_cancel_its_task_but_no_shield(url: st
         await anyio.wait_all_tasks_blocked()
 
 
+def test_a_lost_lock_cancels_the_task_that_entered_it_under_wait_for(url: str) -> None:
+    async def main() -> None:
+        async with connected(url) as client:
+            with pytest.raises(SessionLost):
+                async with AsyncExitStack() as stack:
+                    await asyncio.wait_for(stack.enter_async_context(client.lock("lock")), GUARD_S)
+                    client.session.lose()
+                    await anyio.sleep_forever()
+
+    asyncio.run(main())
+
+
 @both_loops
 async def test_a_deposed_leader_on_an_exit_stack_is_cancelled(url: str) -> None:
     async with connected(url) as client:

@@ -14,7 +14,9 @@ from quorate.primitives.errors import SessionLost
 from quorate.primitives.handle import Handle
 from quorate.primitives.holding import Held
 from quorate.primitives.limits import ANSWERS_STORED_MAX
+from quorate.router.client import holds
 from quorate.router.client.client import Client
+from quorate.router.session.settings import SessionSettings
 from quorate.router.slots import slot_of_name
 from tests.helpers.quiet_streams import TIMEOUT_S, Story, tell
 
@@ -273,5 +275,36 @@ def test_a_holder_of_many_locks_in_one_slot_can_acquire_more() -> None:
             await shop.lock(f"lock {number}").acquire()
         await trio.sleep(2)  # The holder attends.
         assert await shop.lock("one more").try_acquire() is not None
+
+    tell(story)
+
+
+@pytest.mark.interpreted
+def test_a_holder_that_is_not_told_keeps_its_key_until_it_lets_go(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(world: Story) -> None:
+        holder, other = await world.clients(2)
+        await holder.map("own").lock("key").acquire()
+        assert await holder.map("own").delete(), "it does not wait for itself"
+        grant = await holder.map("it").lock("key").acquire()
+        async with trio.open_nursery() as tasks:
+            tasks.start_soon(other.map("it").delete)
+            await trio.sleep(3 * TIMEOUT_S)
+            assert grant.remaining() and await grant.release()
+
+    monkeypatch.setattr(holds, "ATTENDED_MAX", 0)
+    tell(story)
+
+
+@pytest.mark.long("scenarios")
+def test_a_holder_is_told_while_as_many_of_its_calls_wait_as_may() -> None:
+    async def story(world: Story) -> None:
+        holder, other = await world.clients(2)
+        grant = await holder.lock("it").acquire()
+        for _ in range(SessionSettings().deferred_max):
+            world.tasks.start_soon(holder.lock("it").acquire)
+        await trio.sleep(1)
+        await other.lock("it").delete()
+        await trio.sleep(TOLD_S)
+        assert grant.lost
 
     tell(story)
