@@ -302,7 +302,11 @@ class Handle(Taking):
     async def exists(self) -> bool:
         """Returns whether the primitive exists. Raises TypeMismatch if the name has another type."""
         not_in_transactions(self._port, "a transaction creates its primitives")
-        return await self._port.partitions(self._ref) is not None
+        ref = self._ref
+        # What the client remembers of the name may be out of date. Other calls still rely on the handle's.
+        asked = Reference(ref.namespace, ref.name, ref.type, ref.partitions, ref.config)
+        self._port.forget(asked)
+        return await self._port.partitions(asked) is not None
 
     async def delete(self) -> bool:
         """Deletes the primitive and its contents. Returns whether this call did it.

@@ -22,6 +22,7 @@ def test_handles_go_on_with_higher_tokens_after_their_idle_locks_were_removed() 
         await trio.sleep(LOCK_GONE_S)
         assert [one.name async for one in client.primitives()] == ["held"]
         assert held.state == "connected"
+        assert not await lock.exists() and not await client.read_write_lock("prices").exists()
         assert await lock.holder() is None
         async with lock as second, prices.write() as later:
             assert second.token > first.token and later.token > writer.token
