@@ -463,7 +463,7 @@ def read_key(data: bytes) -> Any:
         return Unreadable("the key", data, str(error))
 
 
-def check_name(name: str, what: str = "name") -> str:
+def check_name(name: object, what: str = "name") -> str:
     """Returns ``name`` in NFC. Raises TypeError, ValueError or :class:`TooLarge` unless it has 1 to
     ``NAME_BYTES_MAX`` bytes of UTF-8 and no control characters. Messages call it ``what``."""
     if type(name) is not str:
@@ -487,6 +487,6 @@ def check_name(name: str, what: str = "name") -> str:
     return name
 
 
-def check_namespace(namespace: str) -> str:
+def check_namespace(namespace: object) -> str:
     """Like :func:`check_name`, but accepts the empty name, which is the default namespace."""
-    return namespace if namespace == "" else check_name(namespace, "namespace")
+    return "" if namespace == "" else check_name(namespace, "namespace")

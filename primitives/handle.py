@@ -213,8 +213,8 @@ class ClientPort(Protocol):
     def clock_seconds(self) -> float:
         """The time by the clock of the client's leases."""
 
-    def lease(self, ref: Reference, *, partition: int = 0) -> Lease:
-        """The client's current lease with the group of a partition."""
+    def lease(self, ref: Reference, *, key: bytes = b"") -> Lease:
+        """The client's lease with the group of a pinned primitive, or of the partition with ``key``."""
 
 
 class Taking:

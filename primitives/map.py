@@ -37,7 +37,7 @@ from quorate.primitives.handle import (
 )
 from quorate.primitives.holding import Acquirer, BoundEntries, Held, Holder
 from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.many import Walk, everywhere, fetch_many, partition_of, send_many, several
+from quorate.primitives.many import Walk, everywhere, fetch_many, send_many, several
 from quorate.primitives.map_machine import MISSING, Flag, MapMachine, Op, QueryOp
 from quorate.primitives.map_waiting import KeyWait
 from quorate.primitives.records import U64, Answer
@@ -241,17 +241,16 @@ class Map(KeyedHandle):
 
     async def _bind(self, data: bytes, body: bytes, flags: int, revision: int) -> Answer:
         """Sets an entry that ends with the session, and keeps the lease alive for it."""
-        partition = await partition_of(self._port, self._ref, data)
         answer = await self._port.command(
-            self._ref, Op.PUT, [data, 0, flags, revision], body, partition=partition, deferred=True
+            self._ref, Op.PUT, [data, 0, flags, revision], body, key=data, deferred=True
         )
         if answer.code == Code.OK:
-            self._keep(data, partition)
+            self._keep(data)
         return answer
 
-    def _keep(self, data: bytes, partition: int) -> None:
+    def _keep(self, data: bytes) -> None:
         """Keeps the lease alive for an entry that was bound to the session just now."""
-        self._bound.keep(data, self._port.lease(self._ref, partition=partition))
+        self._bound.keep(data, self._port.lease(self._ref, key=data))
 
     async def compare_and_set(self, key: Key, old: Value, new: Value, *, ttl: float | None = None) -> bool:
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
@@ -509,18 +508,15 @@ class KeyGrant(Held):
 
     WHAT = "a lock of the map"
 
-    __slots__ = ("_key", "_partition")
+    __slots__ = ("_key",)
 
-    def __init__(
-        self, port: ClientPort, ref: Reference, token: int, lease: Lease, key: bytes, partition: int
-    ) -> None:
+    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, key: bytes) -> None:
         super().__init__(port, ref, token, lease)
         self._key: Final = key
-        self._partition: Final = partition
 
     async def _send_release(self) -> Answer:
         return await self._port.command(
-            self._ref, Op.UNLOCK, [self._key, self.token], partition=self._partition, carry_on=True
+            self._ref, Op.UNLOCK, [self._key, self.token], key=self._key, carry_on=True
         )
 
 
@@ -538,15 +534,12 @@ class KeyLock(Acquirer[KeyGrant]):
         self._blocks = OpenBlocks()
 
     async def _ask(self, *, wait: bool) -> KeyGrant | None:
-        partition = await partition_of(self._port, self._ref, self._key)
-        answer = await self._port.command(
-            self._ref, Op.LOCK, [self._key, wait], partition=partition, deferred=True
-        )
+        answer = await self._port.command(self._ref, Op.LOCK, [self._key, wait], key=self._key, deferred=True)
         if answer.code != Code.OK:
             return None
-        lease = self._port.lease(self._ref, partition=partition)
+        lease = self._port.lease(self._ref, key=self._key)
         token = int(U64.unpack(answer.result)[0])
-        return KeyGrant(self._port, self._ref, token, lease, self._key, partition)
+        return KeyGrant(self._port, self._ref, token, lease, self._key)
 
     async def holder(self, *, read: ReadLevel | None = None) -> Holder | None:
         """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""

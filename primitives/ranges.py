@@ -306,9 +306,8 @@ async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None
 async def append(
     port: ClientPort, ref: Reference, prefix: str | bytes, more: list[Any], body: bytes = b"", *,
     deferred: bool = False,
-) -> tuple[bytes, int]:  # fmt: skip
-    """Sets an entry with a generated key. Returns the key, and the partition that has it. ``more`` are the
-    arguments after the number.
+) -> bytes:  # fmt: skip
+    """Sets an entry with a generated key, and returns that. ``more`` are the arguments after the number.
 
     A pinned primitive chooses the number in the same command. Otherwise the partition of the prefix chooses
     it, and the partition of the key sets the entry."""
@@ -327,4 +326,4 @@ async def append(
             ref, Op.APPEND, [data, number, *more], body, partition=partition, deferred=deferred
         )
         if answer.code == Code.OK:
-            return answer.result, partition
+            return answer.result

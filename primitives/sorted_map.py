@@ -123,11 +123,9 @@ class SortedMap(Map):
         if session and ttl is not None:
             raise ValueError("an entry lives for a time or with a session, not both")
         more = [to_ttl_ms(ttl), flags]
-        key, partition = await append(
-            self._port, self._ref, prefix, more, encode_value(value), deferred=session
-        )
+        key = await append(self._port, self._ref, prefix, more, encode_value(value), deferred=session)
         if session:
-            self._keep(key, partition)
+            self._keep(key)
         return decode_key(key)
 
     def range(

@@ -93,7 +93,7 @@ class SortedSet(Set):
     async def append(self, prefix: str | bytes, *, ttl: float | None = None) -> Key:
         """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
         never used again; see :meth:`SortedMap.append`."""
-        key, _ = await append(self._port, self._ref, prefix, [to_ttl_ms(ttl)])
+        key = await append(self._port, self._ref, prefix, [to_ttl_ms(ttl)])
         return decode_key(key)
 
     def range(

@@ -237,12 +237,13 @@ class SimPort:
     def clock_seconds(self) -> float:
         return self._owner.now_ms() / 1000
 
-    def lease(self, ref: Reference, *, partition: int = 0) -> SimLease:
+    def lease(self, ref: Reference, *, key: bytes = b"") -> SimLease:
         shard_map = self._owner.core.shard_map
         if shard_map is None or ref.primitive is None:
             raise SessionLost("nothing is known of the primitive")
         slot: SlotId = ref.primitive.slot
         if ref.spread:
+            partition = partition_of_key(shard_map.salt, key, ref.spread)
             slot = slot_of_partition(shard_map.salt, ref.primitive, partition)
         lease = self._owner.core.slot_lease(slot)
         if lease is None:

@@ -10,11 +10,12 @@ from quorate.ops.commands.typed import Commands
 from quorate.ops.common import NAMING, Naming
 from quorate.ops.exits import UsageError
 from quorate.ops.jobs.child import GRACE_S
-from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, holding, run_holding
 from quorate.ops.output import Answer
 from quorate.ops.program import Parameter
 from quorate.primitives.holding import Held
 from quorate.primitives.lock import Lock
+from quorate.primitives.together import check_full_name
 from quorate.router.client.client import Client
 
 commands: Final = Commands(Lock)
@@ -47,7 +48,8 @@ def run(
         The command to run, after --.
     also
         Another lock to hold at the same time; may be given several times. COMMAND runs when all are
-        acquired, and has the highest of their fencing tokens. If one is lost, all are released.
+        acquired, and has their tokens in QUORATE_FENCING_TOKENS, in the order given. If one is lost, all are
+        released.
     delay
         If this session is lost while COMMAND runs, the lock stays closed for this long.
     no_wait
@@ -61,14 +63,22 @@ def run(
     if not command:
         raise UsageError("COMMAND is missing; usage: quorate lock run NAME -- COMMAND ...")
     names = (name, *map(common.full_name, also))
+    job = Job()
 
     async def ask(client: Client) -> Held | None:
-        lock = client.locks(*names, delay=delay) if also else client.lock(name, delay=delay)
-        return await (lock.try_acquire() if no_wait else lock.acquire())
+        if not also:
+            lock = client.lock(name, delay=delay)
+            return await (lock.try_acquire() if no_wait else lock.acquire())
+        locks = client.locks(*names, delay=delay)
+        held = await (locks.try_acquire() if no_wait else locks.acquire())
+        if held is not None:
+            tokens = [str(held.tokens[check_full_name(one)]) for one in names]
+            job.environment["QUORATE_FENCING_TOKENS"] = " ".join(tokens)
+        return held
 
     return run_holding(
         "locks" if also else "lock", ", ".join(names), command, holding(ask), common,
-        session_timeout=session_timeout, grace=grace,
+        session_timeout=session_timeout, grace=grace, job=job,
     )  # fmt: skip
 
 

@@ -490,8 +490,8 @@ class Client(Openers):
         """
         return self._driver.clock() / 1000
 
-    def lease(self, ref: Reference, *, partition: int = 0) -> HeldPartition:
-        """The lease that covers a partition, wherever that moves. Raises ``SessionLost`` if there is none.
+    def lease(self, ref: Reference, *, key: bytes = b"") -> HeldPartition:
+        """See ``ClientPort.lease``. It follows the partition. Raises ``SessionLost`` if there is none.
 
         :meta private:
         """
@@ -499,6 +499,7 @@ class Client(Openers):
             raise SessionLost("nothing is held: this client has not used the primitive")
         shard_map = self._map()
         primitive, spread, _ = ref.last
+        partition = partition_of_key(shard_map.salt, key, spread) if spread else 0
         slot = slot_of_partition(shard_map.salt, primitive, partition) if spread else primitive.slot
         lease = self._core.slot_lease(slot)
         if lease is None:

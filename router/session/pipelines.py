@@ -123,7 +123,7 @@ class Pipeline:
         if len(self.deferred) + len(self.waiting) < deferred_max:
             return False
         calls = (*self.deferred.values(), *self.waiting)
-        return sum(call.deferred and not call.is_attend for call in calls) >= deferred_max
+        return len([call for call in calls if call.deferred and not call.is_attend]) >= deferred_max
 
     @property
     def is_drained(self) -> bool:

@@ -271,7 +271,7 @@ class LocalPort:
     def clock_seconds(self) -> float:
         return 0.0
 
-    def lease(self, ref: Reference, *, partition: int = 0) -> LocalLease:
+    def lease(self, ref: Reference, *, key: bytes = b"") -> LocalLease:
         return self._lease
 
     # -- its parts -----------------------------------------------------------------------------------------

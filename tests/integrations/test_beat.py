@@ -129,7 +129,7 @@ def test_an_interval_does_not_begin_again_with_the_next_sender(shop: Shop) -> No
 
 def test_a_beat_that_has_not_noticed_its_successor_sends_nothing(shop: Shop) -> None:
     frozen = shop.sender(HOURLY)
-    shop.timetable.lock.delete()  # Its lease lasts, so only the fence can stop it.
+    assert frozen._grant.release()  # It does not notice that, so only the fence can stop it.
     successor = shop.sender(HOURLY)
     frozen._check_lock = lambda: None  # type: ignore[method-assign]
     shop.later(frozen, hours=1)

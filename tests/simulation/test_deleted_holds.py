@@ -308,3 +308,19 @@ def test_a_holder_is_told_while_as_many_of_its_calls_wait_as_may() -> None:
         assert grant.lost
 
     tell(story)
+
+
+@pytest.mark.parametrize("settings", [{"partitions": 2}, {"partitions": 40}, {"pinned": True}], ids=str)
+def test_key_locks_go_on_in_a_map_that_was_created_again_with_other_partitions(settings: Any) -> None:
+    async def story(world: Story) -> None:
+        client, other = await world.clients(2)
+        stale = client.map("it")
+        await stale.put(0, 0)
+        await other.map("it").delete()
+        await other.map("it", **settings).put(0, 0)
+        grant = await stale.lock("key").acquire()
+        await trio.sleep(2)
+        assert await other.map("it").lock("key").try_acquire() is None
+        assert await grant.release()
+
+    tell(story)
