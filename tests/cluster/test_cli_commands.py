@@ -194,7 +194,7 @@ def test_a_terminal_tells_who_holds_a_lock_and_who_waits_for_it(run: Run, node: 
 
 def test_the_child_of_several_locks_has_the_token_of_each_in_the_order_given(run: Run, node: Node) -> None:
     script = 'echo "$QUORATE_FENCING_TOKENS"; for name in two one; do "$@" $name -w json; done'
-    holder = (*COMMAND, "--url", node.url, "lock", "holder")
+    holder = (*COMMAND, "--url", node.url, "lock", "show")
     code, out, _ = run("lock", "run", "two", "--also", "one", "--", "sh", "-c", script, "sh", *holder)
     tokens, _, holders = out.partition("\n")
     assert (code, tokens.split()) == (0, re.findall(r'"token": (\d+)', holders))
