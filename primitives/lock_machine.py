@@ -189,7 +189,7 @@ class Locks:
             state = self._state(ctx, name)
             if state.session != session or grant[8:] != U64.pack(state.token):
                 continue
-            if state.delay_ms:
+            if state.delay_ms and not ctx.alive(session):  # A live one lets go of a lock that is deleted.
                 self._close(ctx, name, state)
             else:
                 self._pass_on(ctx, name, state, SLICE_WAITERS // SLICE_HELD)

@@ -324,3 +324,13 @@ def test_key_locks_go_on_in_a_map_that_was_created_again_with_other_partitions(s
         assert await grant.release()
 
     tell(story)
+
+
+def test_a_holder_that_deletes_its_own_lock_starts_no_delay() -> None:
+    async def story(world: Story) -> None:
+        holder, other = await world.clients(2)
+        async with (lock := holder.lock("it", delay=100)):
+            await lock.delete()
+        assert await other.lock("it").try_acquire() is not None
+
+    tell(story)
