@@ -336,6 +336,10 @@ class GroupSession(Pace):
         for registration in self.registrations():
             if registration.is_moving:
                 registration.keepalive_ms = now_ms
+            elif moved and registration.lease is not None:
+                # Moves come in series, and each holds up confirmations. So the lease is kept fresh.
+                due_ms = registration.lease.confirmed_ms + self._context.settings.keepalive_urgent_ms
+                registration.keepalive_ms = min(registration.keepalive_ms, due_ms)
         if self._has_refused:
             self._refusals.reset()
             self._release_refused()

@@ -376,6 +376,17 @@ def test_a_lease_is_confirmed_in_the_gaps_between_many_moves() -> None:
     assert not driver.lost
 
 
+def test_a_client_renews_all_its_leases_when_it_sees_slots_move() -> None:
+    driver = Driver(MovingCluster())
+    held = {ref: acquired(driver, ref)[1] for ref in (lock(f"l{at}") for at in range(12))}
+    driver.pass_ms(2000)
+    moved_ms, ref = driver.now_ms, next(iter(held))
+    driver.cluster.move(cell_of(driver, ref), next_group(cell_of(driver, ref)))
+    driver.wait(driver.query(ref, LockQuery.HOLDER, []))
+    driver.pass_ms(100)
+    assert all(lease.clock.confirmed_ms >= moved_ms for lease in held.values())
+
+
 def test_a_client_that_missed_a_map_keeps_the_lease_of_a_slot_that_came_back() -> None:
     cluster = MovingCluster()
     driver = Driver(cluster, settings=SHORT)
