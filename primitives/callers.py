@@ -7,12 +7,14 @@ threads. So this module reads the stack. It is never compiled, because it needs 
 from __future__ import annotations
 
 import sys
-from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, ExitStack
 from contextvars import ContextVar
-from inspect import CO_ASYNC_GENERATOR
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
 from opcode import opname
 from types import FrameType
 from typing import Any, Final, Generic, NamedTuple, TypeVar
+from weakref import ref
 
 T = TypeVar("T")
 
@@ -23,6 +25,12 @@ _CALLING: Final = frozenset(
     ("CACHE", "EXTENDED_ARG", "CALL", "SEND", "LOAD_CONST", "LOAD_COMMON_CONSTANT", "YIELD_VALUE", "RESUME")
 )
 """The instructions with which a statement calls ``__enter__`` or awaits ``__aenter__``."""
+
+_EXIT_ARGUMENTS: Final = 2 if sys.version_info < (3, 14) else 3
+"""The operand of the instruction with which a statement calls ``__exit__(None, None, None)``."""
+
+_SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "trio", "uvloop"))
+"""The packages that run tasks and the jobs of thread pools."""
 
 
 def running_trio() -> Any:
@@ -72,6 +80,22 @@ def is_entering(frame: FrameType) -> bool:
     return name in ("BEFORE_WITH", "LOAD_SPECIAL") or (name == "GET_AWAITABLE" and code[at + 1] == 1)
 
 
+def _is_leaving(frame: FrameType) -> bool:
+    """Whether the frame ends a ``with`` or ``async with`` statement right now."""
+    code, at = frame.f_code.co_code, frame.f_lasti
+    constants, operand = 0, None
+    while at > 0 and ((name := opname[code[at]]) in _CALLING or name == "PRECALL"):
+        if name in ("CALL", "PRECALL"):
+            constants, operand = 0, code[at + 1]
+        elif name.startswith("LOAD_"):
+            constants += 1
+            if constants == 3 and operand == _EXIT_ARGUMENTS:
+                return True
+        at -= 2
+    name = opname[code[at]]
+    return name == "WITH_EXCEPT_START" or (name == "GET_AWAITABLE" and code[at + 1] == 2)
+
+
 def is_at_yield(frame: FrameType) -> bool:
     """Whether the frame of an async generator is suspended at a ``yield``, not at an ``await``."""
     code, at = frame.f_code.co_code, frame.f_lasti
@@ -96,6 +120,7 @@ def origin_of_block() -> Origin:
     while frame is not None and frame.f_code.co_name != "__aenter__":
         frame = frame.f_back
     is_stacked = False
+    stack: object = None
     while frame is not None:
         code, outer = frame.f_code, frame.f_back
         if code.co_flags & CO_ASYNC_GENERATOR:
@@ -103,33 +128,75 @@ def origin_of_block() -> Origin:
                 return Origin(False, frame)
         elif is_entering(frame):
             return Origin(not is_stacked, None)
-        elif code.co_name not in ("__aenter__", "enter_async_context"):
-            break
+        elif code.co_name == "enter_async_context":
+            stack = _owner(frame)
+        elif code.co_name != "__aenter__":
+            outer = None if stack is None else _generator_with(stack, frame)
         is_stacked = code.co_name == "enter_async_context"
         frame = outer
     return Origin(False, None)
 
 
-class Entry(Generic[T]):
-    """One block of a handle."""
+def _generator_with(stack: object, frame: FrameType) -> FrameType | None:
+    """Returns the async generator that has the exit stack in a variable and waits for ``frame``, or None."""
+    for outer in _frames(frame):
+        is_generator = outer.f_code.co_flags & CO_ASYNC_GENERATOR
+        if is_generator and any(value is stack for value in outer.f_locals.values()):
+            return outer
+    return None
 
-    __slots__ = ("caller", "held", "is_statement", "owner")
 
-    def __init__(self, frame: FrameType, caller: int) -> None:
-        """``frame`` calls ``__enter__`` or ``__aenter__``, in the task or thread with the id ``caller``."""
-        self.is_statement: Final = is_entering(frame)
-        self.owner: Final = frame if self.is_statement else _owner(frame)
-        self.caller: Final = caller
-        self.held: T
+def _frames(frame: FrameType | None) -> Iterator[FrameType]:
+    """The frame and those that wait for it, as far as they belong to the running task or job."""
+    while frame is not None and not _is_scheduler(frame):
+        yield frame
+        frame = frame.f_back
+
+
+def _is_scheduler(frame: FrameType) -> bool:
+    if frame.f_code.co_flags & CO_COROUTINE:
+        return False
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in _SCHEDULERS
 
 
 def _owner(frame: FrameType) -> object:
-    """Returns the object whose method enters or leaves a block by a call, or else the frame."""
-    if frame.f_code.co_varnames[:1] != ("self",):
-        return frame
-    owner = frame.f_locals.get("self", frame)
-    # An exit stack hands its callbacks on to the stack that ``pop_all`` returns.
-    return getattr(owner, "_exit_callbacks", owner) if frame.f_globals["__name__"] == "contextlib" else owner
+    """Returns the object whose method the frame runs, or else the frame. None for a scheduler."""
+    if _is_scheduler(frame):
+        return None
+    code = frame.f_code
+    scope = code.co_qualname.rpartition(".")[0]
+    is_method = code.co_argcount > 0 and scope != "" and not scope.endswith("<locals>")
+    return frame.f_locals.get(code.co_varnames[0], frame) if is_method else frame
+
+
+def _anchor(frame: FrameType) -> object:
+    """Returns the nearest thing around a call that leaves its blocks in order, whatever wraps the call: the
+    frame of a ``with`` statement or of a generator, the callbacks of an exit stack, or None."""
+    for outer in _frames(frame):
+        is_generator = outer.f_code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR)
+        if is_generator or is_entering(outer) or _is_leaving(outer):
+            return outer
+        if outer.f_globals.get("__name__") == "contextlib":
+            stack: Any = _owner(outer)
+            if isinstance(stack, ExitStack | AsyncExitStack):
+                return vars(stack)[
+                    "_exit_callbacks"
+                ]  # It hands them on to the stack that ``pop_all`` returns.
+    return None
+
+
+class Entry(Generic[T]):
+    """One block of a handle."""
+
+    __slots__ = ("anchor", "caller", "held", "is_statement", "owner")
+
+    def __init__(self, frame: FrameType, caller: object) -> None:
+        """``frame`` calls ``__enter__`` or ``__aenter__``, in the task or thread ``caller``."""
+        self.is_statement: Final = is_entering(frame)
+        self.anchor: Final = frame if self.is_statement else _anchor(frame)
+        self.owner: Final = frame if self.is_statement else _owner(frame)
+        self.caller: Final = ref(caller)
+        self.held: T
 
 
 class OpenBlocks(Generic[T]):
@@ -137,49 +204,78 @@ class OpenBlocks(Generic[T]):
 
     It has no lock, because the garbage collector may leave a block at any moment. Each change is one step."""
 
-    __slots__ = ("_called", "_statements")
+    __slots__ = ("_anchored", "_is_over", "_open")
 
-    def __init__(self) -> None:
-        self._statements: Final[dict[object, list[Entry[T]]]] = {}
-        """By frame: the blocks of ``with`` statements. Only that frame changes its list."""
-        self._called: Final[dict[Entry[T], bool]] = {}
-        """The blocks that were entered by a call, as exit stacks do. The oldest is first."""
+    def __init__(self, is_over: Callable[[T], bool] | None = None) -> None:
+        """``is_over`` tells whether a grant is lost or released. It is for blocks that are never cancelled,
+        whose other grants can stand in for each other. Without it, an exit that fits several is refused."""
+        self._is_over: Final = is_over
+        self._open: Final[dict[Entry[T], bool]] = {}
+        """The oldest is first."""
+        self._anchored: Final[dict[int, list[Entry[T]]]] = {}
+        """The same, by the id of the anchor if they have one."""
 
     def add(self, entry: Entry[T], held: T) -> None:
         """Records that a block has begun."""
         entry.held = held
-        if entry.is_statement:
-            self._statements.setdefault(entry.owner, []).append(entry)
-        else:
-            self._called[entry] = True
+        self._open[entry] = True
+        if entry.anchor is not None:
+            self._anchored.setdefault(id(entry.anchor), []).append(entry)
 
     def discard(self, entry: Entry[T]) -> bool:
         """Forgets a block. Returns False if it was not open."""
-        if not entry.is_statement:
-            return self._called.pop(entry, False)
-        entries = self._statements.get(entry.owner, [])
-        was_open = entry in entries
-        if was_open:
+        was_open = self._open.pop(entry, False)
+        entries = self._anchored.get(id(entry.anchor), [])
+        if was_open and entry in entries:
             entries.remove(entry)
-        if not entries:
-            self._statements.pop(entry.owner, None)
+            if not entries:
+                self._anchored.pop(id(entry.anchor), None)
         return was_open
 
-    def leave(self, frame: FrameType, caller: int) -> T:
+    def leave(self, frame: FrameType, caller: object) -> T:
         """Forgets the block that ``frame`` leaves in the task or thread ``caller``. Returns what it holds."""
         while True:
-            entries = self._statements.get(frame)
-            entry = entries[-1] if entries else self._find_called(_owner(frame), caller)
+            entry = self._find(frame, caller)
             if self.discard(entry):  # Otherwise another thread was quicker.
                 return entry.held
 
-    def _find_called(self, owner: object, caller: int) -> Entry[T]:
-        """Returns the last block of the same exit stack or wrapping object. Unrelated functions that call
-        ``__enter__`` and ``__exit__`` get the caller's last block, or else the oldest."""
-        entries = list(self._called)
+    def _find(self, frame: FrameType, caller: object) -> Entry[T]:
+        """Returns the last block of the same anchor, of the same wrapping object, or of the same caller."""
+        anchor = _anchor(frame)
+        anchored = [entry for entry in self._anchored.get(id(anchor), [])[:] if entry in self._open]
+        if anchored and anchor is frame:
+            return anchored[-1]
+        owner = _owner(frame)
+        if both := [entry for entry in anchored if entry.owner is owner]:
+            return both[-1]
+        entries = list(self._open)
+        owned = [entry for entry in entries if entry.owner is owner and not entry.is_statement]
+        if anchored and all(entry.anchor is not None for entry in owned):
+            return anchored[-1]
+        if owner is None and (over := self._first_over(owned)) is not None:
+            return over  # The thread of a pool says nothing about whose job this is.
+        if owned and owner is not None:
+            entries = owned
+        # A statement, generator or exit stack that has no part in this call will leave its block itself.
+        running = {id(None), *map(id, _frames(frame))}
+        near = [entry for entry in entries if id(entry.anchor) in running]
+        called = [entry for entry in entries if not entry.is_statement]
+        for candidates in near, called:
+            if own := [entry for entry in candidates if entry.caller() is caller]:
+                return own[-1]
+        return self._any_of(near or called or [entry for entry in entries if entry.caller() is caller][-1:])
+
+    def _first_over(self, entries: list[Entry[T]]) -> Entry[T] | None:
+        is_over = self._is_over
+        return None if is_over is None else next((entry for entry in entries if is_over(entry.held)), None)
+
+    def _any_of(self, entries: list[Entry[T]]) -> Entry[T]:
+        """Returns one of the blocks that an exit fits equally well, if that harms none of the others."""
         if not entries:
             raise RuntimeError("a block that was not entered cannot be left")
-        owned = [entry for entry in entries if entry.owner is owner]
-        if type(owner) is not deque:  # Only an exit stack certainly leaves its blocks in order.
-            owned = [entry for entry in owned or entries if entry.caller == caller] or owned
-        return owned[-1] if owned else entries[0]
+        if len(entries) > 1 and self._is_over is None:
+            raise RuntimeError(
+                f"other tasks have entered {len(entries)} blocks of this handle, and nothing tells which one "
+                "to leave: enter and leave the grant instead, as in `async with await lock.acquire()`"
+            )
+        return self._first_over(entries) or entries[0]

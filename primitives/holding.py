@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, NamedTuple, Sel
 import anyio
 
 from quorate.primitives.blocks import BlockScope, block_scope
-from quorate.primitives.callers import Entry, OpenBlocks, current_task
+from quorate.primitives.callers import Entry, OpenBlocks, current_callers
 from quorate.primitives.errors import Code, InvariantViolation, QuorateError, SessionLost
 from quorate.primitives.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
 from quorate.primitives.records import Answer
@@ -309,7 +309,7 @@ class Acquirer(Taking, Generic[H]):
 
     async def __aenter__(self) -> H:
         """Acquires the lock for a block; see :meth:`acquire`."""
-        entry: Entry[H] = Entry(sys._getframe(1), id(current_task()))
+        entry: Entry[H] = Entry(sys._getframe(1), current_callers()[-1])
         grant = await (await self.acquire()).__aenter__()
         self._blocks.add(entry, grant)
         return grant
@@ -318,7 +318,8 @@ class Acquirer(Taking, Generic[H]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> bool | None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
-        return await self._blocks.leave(sys._getframe(1), id(current_task())).__aexit__(kind, error, trace)
+        grant = self._blocks.leave(sys._getframe(1), current_callers()[-1])
+        return await grant.__aexit__(kind, error, trace)
 
     if not TYPE_CHECKING:  # Type checkers find these mistakes themselves.
 

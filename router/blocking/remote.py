@@ -300,12 +300,16 @@ def _leave(
         raise connection.elsewhere()
 
 
+def _is_over(grant: Held) -> bool:
+    return grant._inner.state in (LeaseState.LOST, holding.RELEASED)
+
+
 class Acquirer(Remote, Generic[H]):
     """Acquires locks, by calls or by ``with lock as grant``."""
 
     def __init__(self, sessions: Sessions, path: Path | None, inner: Any = None) -> None:
         super().__init__(sessions, path, inner)
-        self._blocks: Final[OpenBlocks[H]] = OpenBlocks()
+        self._blocks: Final[OpenBlocks[H]] = OpenBlocks(_is_over)
 
     def acquire(self, *, timeout: float | None = None) -> H:
         """Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
@@ -333,7 +337,7 @@ class Acquirer(Remote, Generic[H]):
                 await block.enter()
             return block
 
-        entry: Entry[H] = Entry(sys._getframe(1), threading.get_ident())
+        entry: Entry[H] = Entry(sys._getframe(1), threading.current_thread())
 
         def entered(block: Block) -> H:
             held = block.value
@@ -352,7 +356,7 @@ class Acquirer(Remote, Generic[H]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
-        self._blocks.leave(sys._getframe(1), threading.get_ident()).__exit__(kind, error, trace)
+        self._blocks.leave(sys._getframe(1), threading.current_thread()).__exit__(kind, error, trace)
 
     if not TYPE_CHECKING:  # Type checkers find this mistake themselves.
 
@@ -587,7 +591,15 @@ class Transacting(Remote):
     ) -> tuple[A, B, C, D, E]: ...
     @overload
     def transact(
-        self, a: Step[A], b: Step[B], c: Step[C], d: Step[D], e: Step[E], f: Step[F], /, *,
+        self,
+        a: Step[A],
+        b: Step[B],
+        c: Step[C],
+        d: Step[D],
+        e: Step[E],
+        f: Step[F],
+        /,
+        *,
         timeout: float | None = None,
     ) -> tuple[A, B, C, D, E, F]: ...
     @overload

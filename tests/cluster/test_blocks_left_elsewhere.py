@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, MagicMock
 from uuid import uuid4
 
 import anyio
@@ -152,6 +153,104 @@ async def test_each_block_of_a_shared_handle_releases_its_own_permit(url: str) -
                 assert tokens == {own.token, *(permit.token for permit, _ in blocks)}
 
 
+class Delegating:
+    def __init__(self, handle: Any) -> None:
+        self.handle = handle
+
+    async def __aenter__(self) -> Any:
+        return await self.handle.__aenter__()
+
+    async def __aexit__(self, *error: Any) -> Any:
+        return await self.handle.__aexit__(*error)
+
+    def __enter__(self) -> Any:
+        return self.handle.__enter__()
+
+    def __exit__(self, *error: Any) -> None:
+        self.handle.__exit__(*error)
+
+
+class HandingOnEntry(Delegating):
+    def __aenter__(self) -> Any:
+        return self.handle.__aenter__()
+
+
+class HandingOnExit(Delegating):
+    def __aexit__(self, *error: Any) -> Any:
+        return self.handle.__aexit__(*error)
+
+
+def mocked(handle: Any) -> Any:
+    mock = MagicMock()
+    mock.__aenter__ = AsyncMock(side_effect=handle.__aenter__)
+    mock.__aexit__ = AsyncMock(side_effect=handle.__aexit__)
+    return mock
+
+
+WRAPPERS: list[Callable[[Any], Any]] = [lambda same: same, Delegating, HandingOnEntry, HandingOnExit, mocked]
+
+
+@both_loops
+async def test_nested_blocks_of_one_task_end_in_order_whatever_wraps_them(url: str) -> None:
+    async with connected(url) as client:
+        permits = client.semaphore("permits", permits=3)
+        for outer in WRAPPERS:
+            for inner in WRAPPERS:
+                async with outer(permits) as first:
+                    async with inner(permits) as second:
+                        third = await inner(permits).__aenter__()
+                        await outer(permits).__aexit__(None, None, None)
+                        assert (third.state, second.remaining() > 0) == ("released", True)
+                    assert (second.state, first.remaining() > 0) == ("released", True)
+        assert await permits.available() == 3
+
+
+@both_loops
+async def test_a_shared_wrapper_releases_no_grant_of_another_block(url: str) -> None:
+    async with connected(url) as client:
+        permits = client.semaphore("permits", permits=2)
+        for wrap in WRAPPERS:
+            shared = wrap(permits)
+            for is_same_task in True, False:
+                generator = rows(shared)
+                await anext(generator)
+                async with shared as own:
+                    await (generator.aclose() if is_same_task else in_other_task(generator.aclose))
+                    assert [holder.token async for holder in permits.holders()] == [own.token]
+
+
+@both_loops
+async def test_an_exit_that_fits_blocks_of_several_other_tasks_is_refused(url: str) -> None:
+    async with connected(url) as client:
+        permits = client.semaphore("permits", permits=2)
+        for _ in range(2):
+            await in_other_task(permits.__aenter__)
+        with pytest.raises(RuntimeError, match=r"async with await lock\.acquire"):
+            await permits.__aexit__(None, None, None)
+        assert await permits.available() == 0
+
+
+@both_loops
+async def test_a_lock_that_a_helper_put_on_a_generators_stack_spares_the_reader(url: str) -> None:
+    async def set_up(stack: AsyncExitStack) -> None:
+        await stack.enter_async_context(client.lock("lock"))
+
+    async def stacked() -> AsyncGenerator[None, None]:
+        async with AsyncExitStack() as stack:
+            await set_up(stack)
+            yield
+            await anyio.sleep_forever()
+
+    async with connected(url) as client:
+        generator = stacked()
+        await anext(generator)
+        client.session.lose()
+        await client.counter("work of the reader").increment()
+        with pytest.raises(SessionLost):
+            await anext(generator)
+        await anyio.wait_all_tasks_blocked()
+
+
 @both_loops
 async def test_a_lost_lock_cancels_the_generator_and_not_its_reader(url: str) -> None:
     async def read_on() -> None:
@@ -293,6 +392,29 @@ def test_another_thread_leaves_blocks_of_a_shared_handle(url: str) -> None:
                 thread.submit(blocks.pop(at)[1]).result()
                 tokens = {holder.token for holder in permits.holders()}
                 assert tokens == {own.token, *(permit.token for permit, _ in blocks)}
+
+
+def test_a_shared_wrapper_releases_no_grant_of_another_blocking_block(url: str) -> None:
+    with quorate.blocking.connect(url) as client:
+        permits = client.semaphore("permits", permits=3)
+        shared = Delegating(permits)
+        closed, exhausted = blocking_rows(shared), blocking_rows(shared)
+        next(closed), next(exhausted)
+        with shared as own:
+            closed.close()
+            assert list(exhausted) == []
+            assert [holder.token for holder in permits.holders()] == [own.token]
+
+
+def test_an_exit_in_a_thread_pool_frees_no_permit_that_an_open_block_needs(url: str) -> None:
+    with quorate.blocking.connect(url) as client, ThreadPoolExecutor(1) as pool:
+        lock = client.lock("lock")
+        pool.submit(lock.__enter__).result().release()
+        running = pool.submit(lock.__enter__).result()
+        pool.submit(lock.__exit__, None, None, None).result()
+        assert running.remaining() > 0
+        pool.submit(lock.__exit__, None, None, None).result()
+        assert lock.holder() is None
 
 
 def test_the_clients_own_thread_closes_a_generator(url: str) -> None:
