@@ -53,9 +53,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     option(parser, "--clients", "on trio, on asyncio and in threads, in turn", type=count, default=20)
     option(parser, "--things", "that they hold together", type=count, default=1000)
     option(parser, "--names", "counters that they use together", type=count, default=10_000)
+    option(parser, "--session-timeout", "in seconds", type=number, default=10)
     option(parser, "--seed", "of the changes and pauses", type=int, default=0)
     options = parser.parse_args(arguments)
-    holders = Holders(options.url, options.clients, options.things, options.names)
+    holders = Holders(options.url, options.clients, options.things, options.names, options.session_timeout)
     dice, turn = random.Random(options.seed), 0
     with failing_in_one_line("holding", HistoryViolation), holders.running():
         end = time.monotonic() + options.minutes * 60

@@ -38,7 +38,8 @@ _TAKERS: Final[tuple[Callable[[Any, str], Any], ...]] = (
 class Holders:
     """``clients`` clients that together hold ``things`` things and use ``names`` counters."""
 
-    def __init__(self, url: str, clients: int, things: int, names: int) -> None:
+    def __init__(self, url: str, clients: int, things: int, names: int, session_timeout: float) -> None:
+        self._session_timeout: Final = session_timeout
         self._url: Final = url
         self._prefix: Final = f"holding {time.time_ns()}"
         self._things: Final = things // clients
@@ -77,7 +78,8 @@ class Holders:
         if style != "threads":
             anyio.run(self._run_on_loop, number, backend=style)
             return
-        with connect_blocking(self._url) as client, suppress(StopIteration):
+        timeout = self._session_timeout
+        with connect_blocking(self._url, session_timeout=timeout) as client, suppress(StopIteration):
             script = self._script(client, number)
             step = next(script)
             while True:
@@ -86,7 +88,7 @@ class Holders:
                 step = script.send(step)
 
     async def _run_on_loop(self, number: int) -> None:
-        async with connect(self._url) as client:
+        async with connect(self._url, session_timeout=self._session_timeout) as client:
             with suppress(StopIteration):
                 script = self._script(client, number)
                 step = next(script)

@@ -173,7 +173,8 @@ async def test_a_client_keeps_its_lock_when_a_slot_returns_in_which_its_session_
 
 def test_clients_of_all_styles_keep_all_kinds_of_things_while_a_group_comes_and_goes() -> None:
     with cluster(1, groups=2) as running:
-        holders, dice = Holders(running.url, clients=3, things=24, names=300), random.Random(SEED)
+        holders = Holders(running.url, clients=3, things=24, names=300, session_timeout=GUARD_S)
+        dice = random.Random(SEED)
         with holders.running():
             for turn in range(2):
                 change_groups(running.url, turn, dice)

@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import random
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Final
 
 import trio
 
-from quorate import Client, QuorateError, UpgradeNeeded
+from quorate import Client, QuorateError, SessionLost, UpgradeNeeded
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.operations import Operation
@@ -60,10 +61,17 @@ class EveryOperation:
                         if not await self._call(ref, op, operation, args, body, arguments):
                             break  # The cluster does not have it yet. Clients try for a while.
                 if not kept:
-                    await self._try(f"{NAMES[type_]} DELETE", self._client.delete, ref)
+                    await self._try(f"{NAMES[type_]} DELETE", self._delete, ref)
 
     async def _create(self, ref: Reference) -> None:
         await self._client.spread(ref, [], create=True)
+
+    async def _delete(self, ref: Reference) -> None:
+        """A deletion waits for holders. The client must know, as from a handle, that it may be one."""
+        for number in range(32 if ref.partitions else 1):  # Keys of both partitions.
+            with suppress(SessionLost):  # It has written nothing there.
+                self._client.lease(ref, key=bytes([number])).hold()
+        await self._client.delete(ref)
 
     async def _call(
         self, ref: Reference, op: int, operation: Operation, args: list[object], body: bytes,

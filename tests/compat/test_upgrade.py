@@ -112,13 +112,15 @@ def test_clients_lose_nothing_while_groups_come_and_go_around_an_upgrade(
     with a_cluster(tmp_path, groups=2) as cluster:
         cluster.start(*NAMES, code=releases[-1])
         cluster.wait_until_ready(*NAMES)
-        holders, dice = Holders(cluster.url(), clients=20, things=1000, names=10_000), random.Random(SEED)
+        holders = Holders(cluster.url(), clients=20, things=1000, names=10_000, session_timeout=GUARD_S)
+        dice = random.Random(SEED)
         with holders.running():
             change_groups(cluster.url(), 0, dice)
             for name in NAMES:
                 change(cluster, name, CODE)
             assert upgrade(cluster) == (0, f"level {LEVEL}\n")
             for turn in range(1, 6):
+                holders.check()
                 change_groups(cluster.url(), turn, dice)
         status = cluster.status("--hashes", name="n3")
         assert len({(replica["group"], replica["hash"]) for replica in status["hashes"]}) == 3

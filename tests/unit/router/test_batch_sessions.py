@@ -217,10 +217,12 @@ def test_what_is_sent_again_is_cut_otherwise_and_takes_effect_once() -> None:
 def test_previous_values_form_one_chain_whatever_is_lost_and_however_large_they_are(seed: int) -> None:
     """The answers of most batches are too large together, so only some calls are answered at first."""
     cluster = ModelCluster(nodes=3, groups=1)
-    faults = cluster.fault = RandomFaults(seed, 0.15, ("refused", "lost_before", "lost_after", "silent"))
     driver = Driver(cluster, seed=seed, addresses=("node1:1", "node2:1"), delay_ms=(1, 10))
-    records = Records(cluster)
     ref = pinned_map("m")
+    # The reply to CREATE may be deferred, so the client could not tell that it was dropped in silence.
+    driver.wait(driver.core.resolve(driver.now_ms, ref, create=True))
+    faults = cluster.fault = RandomFaults(seed, 0.15, ("refused", "lost_before", "lost_after", "silent"))
+    records = Records(cluster)
     values = [encode_value(struct.pack(">I", at) * (LARGE // 4)) for at in range(120)]
     calls: list[Call] = []
 
