@@ -18,10 +18,12 @@ from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId,
 from quorate.primitives.records import (
     Query,
     Read,
+    Register,
     SessionOp,
     Type,
     encode_command,
     encode_query,
+    encode_register,
 )
 from quorate.primitives.transaction_records import Part, PartKind, encode_parts
 from quorate.router.connection import TRANSITIONS, Role, State
@@ -142,8 +144,18 @@ ADMINISTRATION: Final = {
 
 
 @pytest.fixture(scope="module")
-def users() -> Users:
+def stage() -> Users:
     return Users()
+
+
+@pytest.fixture
+def users(stage: Users) -> Users:
+    """The tests take hours of simulated time, and the sessions must keep their locks from being removed."""
+    stage.enter("owner")
+    for group in (FAR, GROUP):
+        stage.turn_to(group)
+        assert stage.ask([encode_register(Register(ID, 1, 3_600_000))])[0].code == Code.OK
+    return stage
 
 
 def test_the_tables_name_every_operation() -> None:
