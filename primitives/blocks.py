@@ -130,7 +130,7 @@ class _LooseScope:
 
     async def _deliver(self) -> None:
         pause = _PAUSE_SECONDS_MIN
-        while self._cancel_once():
+        while self._is_open and self._cancel_once():  # A sleep that is over cannot be cancelled any more.
             await anyio.sleep(pause)
             pause = min(2 * pause, _PAUSE_SECONDS_MAX)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
@@ -298,6 +299,24 @@ def test_a_lost_lock_cancels_the_task_that_entered_it_under_wait_for(url: str) -
                     await anyio.sleep_forever()
 
     asyncio.run(main())
+
+
+@both_loops
+async def test_no_cancellation_follows_the_block_of_a_lost_lock(url: str) -> None:
+    """The block ends in each of the steps around the one in which its cancellation is repeated."""
+    async with connected(url) as client:
+        for steps in range(4):
+            with pytest.raises(SessionLost):
+                async with AsyncExitStack() as stack:
+                    await stack.enter_async_context(client.lock(f"lock {steps}"))
+                    client.session.lose()
+                    try:
+                        await anyio.sleep_forever()
+                    finally:
+                        time.sleep(0.06)  # noqa: ASYNC251  # So the repetition is due.
+                        for _ in range(steps):
+                            await anyio.lowlevel.cancel_shielded_checkpoint()
+            await anyio.wait_all_tasks_blocked()
 
 
 @both_loops
