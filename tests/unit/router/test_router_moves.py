@@ -25,6 +25,7 @@ from quorate.router.session.connections import REFRESH_MS
 from quorate.router.session.former_moves import MOVED_KEPT_MAX
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.settings import SessionSettings
+from quorate.shards.jobs.outgoing_moves import FREEZE_GAP_MS
 from tests.helpers.chance import TIMES
 from tests.helpers.moving_model import Cell, MovingCluster
 from tests.helpers.router_driver import Driver, counter, lock, number, spread_map
@@ -677,6 +678,9 @@ def test_each_command_counts_once_whatever_moves_and_fails(seed: int) -> None:
     asked: dict[str, Call] = {}
     moving: list[tuple[int, Cell]] = []
 
+    busy_until_ms: dict[int, int] = {}
+    """By group. Like a real one, it leaves a gap between two moves, in which it confirms leases."""
+
     def finish(cell: Cell) -> None:
         if rng.random() < 0.2:
             cluster.thaw(cell)
@@ -709,7 +713,8 @@ def test_each_command_counts_once_whatever_moves_and_fails(seed: int) -> None:
                 asked[ref.name] = driver.command(ref, LockOp.ACQUIRE, [], deferred=True)
         elif step < 0.72:
             cell = rng.choice(cluster.cells)
-            if not cell.is_frozen:
+            if not cell.is_frozen and driver.now_ms >= busy_until_ms.get(cell.owner.id, 0):
+                busy_until_ms[cell.owner.id] = driver.now_ms + 300 + FREEZE_GAP_MS
                 cluster.freeze(cell)
                 moving.append((driver.now_ms, cell))
         elif step < 0.84 and moving:
