@@ -107,7 +107,7 @@ ENVELOPES: Final[dict[int, str]] = {
     ),
     FrameKind.KEEPALIVE_REPLY: (
         "[n, [[group, session number, ownership version], …], [[group, session number], …]], with a slot"
-        " behind each if the keepalive had them, and [[group, session number, slot], …]"
+        " behind each if the keepalive had them, and [[group, session number, slot, …], …]"
     ),
     FrameKind.STATUS_REQUEST: "[request id, with hashes]",
     FrameKind.STATUS: "[request id]",

@@ -56,6 +56,8 @@ def main(arguments: Sequence[str] | None = None) -> None:
     option(parser, "--session-timeout", "in seconds", type=number, default=10)
     option(parser, "--seed", "of the changes and pauses", type=int, default=0)
     options = parser.parse_args(arguments)
+    if options.things < options.clients:
+        parser.error(f"--things {options.things}: give at least one to each of {options.clients} clients")
     holders = Holders(options.url, options.clients, options.things, options.names, options.session_timeout)
     dice, turn = random.Random(options.seed), 0
     with failing_in_one_line("holding", HistoryViolation), holders.running():

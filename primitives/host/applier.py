@@ -391,10 +391,20 @@ class Applier:
         session = self._alive.get(number)
         if session is None:
             return 0
-        for frozen in self._slots.frozen.values():
-            if not frozen.slots.keys().isdisjoint(session.dedups):
-                return FROZEN
-        return session.left_at
+        return FROZEN if self._freezes(session) else session.left_at
+
+    def _freezes(self, session: Session) -> list[Frozen]:
+        return [one for one in self._slots.frozen.values() if not one.slots.keys().isdisjoint(session.dedups)]
+
+    def awaited_map(self, number: int) -> list[int]:
+        """Describes the first shard map in which all slots have gone that left a live registration, or are
+        leaving it: its lowest version, then one slot of each unfinished move with its present epoch."""
+        session = self._alive[number]
+        awaited = [session.left_at]
+        for frozen in self._freezes(session):
+            slot = min(frozen.slots)
+            awaited += [slot, frozen.slots[slot]]
+        return awaited
 
     @property
     def frozen(self) -> Mapping[int, Frozen]:

@@ -416,8 +416,8 @@ class SessionContext:
     """What all parts of a session share, and where they report results."""
 
     __slots__ = (
-        "_first_epochs", "_incarnation", "can_join", "finished", "former_numbers", "has_moved", "lost",
-        "random", "session_id", "settings", "shard_map",
+        "_first_epochs", "_incarnation", "finished", "former_numbers", "has_level_of_holds", "has_moved",
+        "lost", "random", "session_id", "settings", "shard_map",
     )  # fmt: skip
 
     def __init__(self, session_id: bytes, settings: SessionSettings, random: Random) -> None:
@@ -429,7 +429,7 @@ class SessionContext:
         """Calls that have an outcome."""
         self.lost: list[LeaseClock] = []
         """Leases lost since the last report."""
-        self.can_join = False
+        self.has_level_of_holds = False
         """Whether the cluster's level is known to have JOIN."""
         self.has_moved = False
         """Whether the client has seen any slot move."""
@@ -445,7 +445,7 @@ class SessionContext:
     def must_join(self, slot: int) -> bool:
         """Whether the slot has moved since the client first used it. It may then have brought a row of the
         client, for which an ordinary first command could be mistaken."""
-        return self.can_join and self._first_epochs.get(slot, self.epoch(slot)) != self.epoch(slot)
+        return self.has_level_of_holds and self._first_epochs.get(slot, self.epoch(slot)) != self.epoch(slot)
 
     def begin_plainly(self, slot: int, number: int) -> int:
         """Returns the incarnation of a row that begins with an ordinary command of that registration."""

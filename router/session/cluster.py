@@ -60,7 +60,7 @@ class ClusterUpdates:
         """The cluster was restored from a backup, or made of one survivor. Sessions have ended there, and it
         may lack what the former cluster has acknowledged. Revisions go on above the former ones."""
         self._cluster_id = cluster_id
-        self._context.can_join = False  # The backup may be of a lower level.
+        self._context.has_level_of_holds = False  # The backup may be of a lower level.
         self._connections.routes.forget_cluster()
         for group in self._dispatcher.groups.values():
             group.forget_sessions(now_ms)
@@ -82,7 +82,7 @@ class ClusterUpdates:
         place of a map says that the node has no newer one. ``items`` may have the cluster's level."""
         self._connections.map_came(now_ms)
         if items and type(items[0]) is int and items[0] >= LEVEL_OF_HOLDS:
-            self._context.can_join = True
+            self._context.has_level_of_holds = True
         if not blob:
             self._up_to_date()
             return

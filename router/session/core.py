@@ -243,7 +243,7 @@ class SessionCore:
     @property
     def has_level_of_holds(self) -> bool:
         """Whether the cluster is known to have level 8."""
-        return self._context.can_join
+        return self._context.has_level_of_holds
 
     def ask_level(self, now_ms: int) -> None:
         """Asks a connected node for the cluster's level, which comes with the shard map."""
@@ -383,10 +383,12 @@ class SessionCore:
             if kind == FrameKind.MAP:
                 self._cluster.on_map(now_ms, items, blob)
                 self.node_requests.map_came(link)
+                self._confirm_awaiting(now_ms)
             elif kind == FrameKind.KEEPALIVE_REPLY:
                 follows = MOVES in link.protocol.negotiated.features
                 if not self._keepalives.replied(now_ms, items, self.groups, self._dirty, follows=follows):
                     self._connections.ask_map(now_ms, link)
+                    self._confirm_awaiting(now_ms)
             elif kind == FrameKind.LEADERS:
                 self._cluster.on_leaders(items)
             elif kind in (FrameKind.STATUS, FrameKind.ADMIN_REPLY):
@@ -396,6 +398,10 @@ class SessionCore:
                 self._connections.ask_map(now_ms, link)
                 self._connections.wake_by(now_ms)  # Connect to another node if there is no other.
                 self._dirty.update(self.groups)
+
+    def _confirm_awaiting(self, now_ms: int) -> None:
+        if self.shard_map is not None:
+            self._keepalives.confirm_awaiting(now_ms, self.groups, self.shard_map)
 
     def _on_answers(self, now_ms: int, link: NodeLink, payload: bytes) -> None:
         groups = self.groups

@@ -46,7 +46,7 @@ class ProbingRegistration(Registration):
         the slot has returned, or two groups gave the same number. Gives up the number if a probe would not
         do, since a former command may still arrive, or wait in the slot."""
         context, former = self._context, self._context.former_numbers
-        if not former or context.can_join or self.state is not _READY:
+        if not former or context.has_level_of_holds or self.state is not _READY:
             return
         for slot, pipeline in self.active.items():
             if not pipeline.has_numbers and slot in former and self.number in former[slot]:
@@ -78,7 +78,7 @@ class ProbingRegistration(Registration):
 
     def _end_numbering(self, pipeline: Pipeline, error: Callable[[], SessionLost] = session_lost) -> Pipeline:
         context = self._context
-        if pipeline.has_numbers and not context.can_join:
+        if pipeline.has_numbers and not context.has_level_of_holds:
             is_left = self.state is _READY and pipeline.is_idle and pipeline.has_row
             used = context.former_numbers.setdefault(pipeline.slot, {})
             used.pop(self.number, None)

@@ -360,7 +360,7 @@ class GroupSession(Pace):
     def take_over(self, now_ms: int, slot: int, former: GroupSession) -> list[Call]:
         """Takes over a slot that moved here from ``former``, which may be this group. Returns the calls that
         have no number yet, if the slot's numbering ends."""
-        if not self._context.can_join:
+        if not self._context.has_level_of_holds:
             return self._former.take_over(now_ms, slot, former._former)
         pipeline, lease = former.keeper(slot).hand_over(slot)
         former.moved_in.pop(slot, None)

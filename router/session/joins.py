@@ -152,7 +152,7 @@ class Joins(SlotCommands):
             if is_needed:
                 self._put(Pipeline(slot), None)
                 self._joins[slot].request = end_request(self._context, self.group, pipeline.incarnation, slot)
-                self.rewind_pipeline(self.pipelines[slot])
+                self.active[slot] = self.pipelines[slot]
         return not self._joins
 
     # --- Time ---------------------------------------------------------------------------------------

@@ -1,6 +1,8 @@
 """Keepalives: a numbered frame to each node, for all leases that it confirms.
 
-A confirmation extends a lease from when its keepalive was sent, however late the reply arrives.
+A confirmation extends a lease from when its keepalive was sent, however late the reply arrives. While slots
+of the session leave a group, its confirmation counts only for those that stay. So the client keeps it until
+it has the shard map that parts them.
 """
 
 from __future__ import annotations
@@ -8,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, MutableMapping
 from typing import Any, Final
 
-from quorate.primitives.ids import GROUP_SLOT, GroupId
+from quorate.primitives.ids import GROUP_SLOT, SLOTS, GroupId
 from quorate.primitives.limits import KEEPALIVE_LEASES_MAX
 from quorate.router.connection import MOVES
 from quorate.router.frames import FrameKind, encode_control, malformed
@@ -16,18 +18,22 @@ from quorate.router.session.groups import GroupSession
 from quorate.router.session.registrations import Registration, RegistrationState
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.settings import SessionSettings
+from quorate.router.shardmap import ShardMap
 
 
 class Keepalives:
     """Sends the keepalives of a session and handles replies."""
 
-    __slots__ = ("_next", "_sent_ms", "_session_id", "_settings")
+    __slots__ = ("_awaiting", "_next", "_sent_ms", "_session_id", "_settings")
 
     def __init__(self, session_id: bytes, settings: SessionSettings) -> None:
         self._session_id: Final = session_id
         self._settings: Final = settings
         self._sent_ms: dict[int, int] = {}
         self._next = 1
+        self._awaiting: dict[tuple[int, ...], int] = {}
+        """The confirmations that wait for a map, as replies name them, each with when its keepalive was sent.
+        """
 
     def due(
         self, now_ms: int, groups: Mapping[GroupId, GroupSession], map_version: int
@@ -105,9 +111,33 @@ class Keepalives:
                 if registration is not None:
                     registration.not_confirmed(now_ms)
                     dirty[group_id] = groups[group_id]
+                    if len(slot) > 1 and sent_ms is not None:
+                        self._await((group_id, session, *slot[1:]), sent_ms)
             return not moving
         except (TypeError, ValueError) as error:
             raise malformed(FrameKind.KEEPALIVE_REPLY, items) from error
+
+    def _await(self, named: tuple[Any, ...], sent_ms: int) -> None:
+        if len(named) % 2 == 0 or not all(type(number) is int for number in named):
+            raise ValueError(named)
+        if not all(0 <= slot < SLOTS for slot in named[3::2]):
+            raise ValueError(named)
+        self._awaiting[named] = max(sent_ms, self._awaiting.get(named, sent_ms))
+
+    def confirm_awaiting(
+        self, now_ms: int, groups: Mapping[GroupId, GroupSession], shard_map: ShardMap
+    ) -> None:
+        """Counts the confirmations that waited for this map. Call it after the slots that moved have left
+        their registrations."""
+        for named, sent_ms in list(self._awaiting.items()):
+            registration = _named(groups, GroupId(named[0]), named[1], [])
+            if registration is not None and registration.lease is not None:
+                has_left = all(shard_map.epoch(named[at]) > named[at + 1] for at in range(3, len(named), 2))
+                if has_left and shard_map.version >= named[2]:
+                    registration.lease.confirm(now_ms, sent_ms)
+                elif sent_ms > registration.lease.confirmed_ms and registration.is_ready:
+                    continue
+            del self._awaiting[named]
 
 
 def _named(

@@ -404,8 +404,8 @@ class Registration(SlotCommands):
             self.keepalive_ms = self.lease.confirmed_ms + self._context.settings.keepalive_ms
 
     def not_confirmed(self, now_ms: int) -> None:
-        """The group does not confirm the lease now, because something in it is moving to another group. Asks
-        again with the next map, or soon."""
+        """The group's confirmation waits for a newer map, because something of the session is moving to
+        another group. Asks again with the next map, or soon."""
         self.is_moving = True
         self.keepalive_ms = now_ms + min(MOVING_MS, self._context.settings.keepalive_urgent_ms)
 

@@ -188,16 +188,19 @@ class Reads:
 
     def _serve_confirm(self, asked: LeaseCheck, out: Outbox) -> None:
         """Confirms a lease, or says that it is gone. If a slot with rows of the session has left the group,
-        it confirms nothing until the client's map shows that. Otherwise the client would count on a lease
-        that the slot's new group does not know."""
+        or is leaving, the confirmation counts only once the client's map shows that. Otherwise the client
+        would count on a lease that the slot's new group does not know."""
         given = out.keepalive(asked.node, asked.connection, asked.keepalive)
         slot = [asked.slot] if asked.follows else []
         registration = self._applier.registration_in(asked.slot, asked.session_id, asked.number)
         left_at = self._applier.left_at(registration) if registration else 0
         if registration is None or (left_at and asked.follows and asked.map_version < left_at):
-            given.moving.append([self._group, asked.number, *slot])
+            moving = [self._group, asked.number, *slot]
             if registration and asked.slot == GROUP_SLOT:
                 self._leases.unconfirmed.add(registration)
+                if not self._leases.is_expiring(registration):
+                    moving += self._applier.awaited_map(registration)
+            given.moving.append(moving)
             return
         self._leases.unconfirmed.discard(registration)
         if not registration or left_at > max(asked.map_version, 0) or self._leases.is_closing(registration):

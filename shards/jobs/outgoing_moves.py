@@ -47,8 +47,8 @@ RETRIES_MAX: Final = 20
 """While rows are copied, the interval of retries grows up to so many times ``RETRY_MS``. It stays short once
 clients wait."""
 FREEZE_GAP_MS: Final = 200
-"""After slots have left a group, no others freeze there for so long. While a client has something in frozen
-slots, its lease is not confirmed, so it needs these gaps."""
+"""After slots have left a group, no others freeze there for so long. Former clients need these gaps: they
+count no confirmation while they have something in frozen slots."""
 CONFIRM_GAP_MS_MAX: Final = 3000
 """The gap lasts until each client that asked meanwhile has its lease confirmed. A client that has vanished
 extends it to so much."""

@@ -46,8 +46,8 @@ class Keepalives:
         self.confirmed: list[list[int]] = []
         self.gone: list[list[int]] = []
         self.moving: list[list[int]] = []
-        """Registrations that are not confirmed because the client's shard map is out of date. Only clients
-        that can follow slots get this list."""
+        """Registrations whose confirmation waits for a newer shard map at the client. Only clients that can
+        follow slots get this list."""
 
     def frames(self, number: int) -> Iterator[bytes]:
         """Yields the reply to the keepalive ``number``, split into frames within the size limit."""

@@ -362,15 +362,19 @@ class MovingCluster(ModelCluster):
                 moving.append([group_id, number, slot])
             elif lease is None or not lease.is_alive:
                 gone.append([group_id, number, slot])
-            elif version < lease.left_at or self._is_frozen(lease):
-                moving.append([group_id, number, slot])
+            elif version < lease.left_at or self._frozen(lease):
+                lease.heard_ms = self.now_ms
+                awaited = [lease.left_at, *self._frozen(lease)] if slot == GROUP_SLOT else []
+                moving.append([group_id, number, slot, *awaited])
             else:
                 lease.heard_ms = self.now_ms
                 confirmed.append([group_id, number, 1, slot])
         return [confirmed, gone, moving] if moving else [confirmed, gone]
 
-    def _is_frozen(self, lease: Lease) -> bool:
-        return any(cell.is_frozen and lease in cell.leases.values() for cell in self.cells)
+    def _frozen(self, lease: Lease) -> list[int]:
+        """One slot of each frozen cell that has something of the registration, with its published epoch."""
+        slots = [cell.slots[0] for cell in self.cells if cell.is_frozen and lease in cell.leases.values()]
+        return [number for slot in slots for number in (slot, self.map.epoch(slot))]
 
     def lead(self, group_id: int, node: int) -> None:
         group = self.moving[GroupId(group_id)]

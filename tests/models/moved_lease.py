@@ -28,9 +28,10 @@ class Rules(NamedTuple):
     """The rules of leases in moved slots. Without any one of them the model finds a fault."""
 
     frozen_is_not_confirmed: bool = True
-    """A group does not confirm a registration with rows in frozen slots."""
+    """If a registration has rows in frozen slots, a confirmation counts only once the client's map shows that
+    they have left."""
     outdated_map_is_not_confirmed: bool = True
-    """Nor one with rows in slots that left after the version of the client's map."""
+    """Likewise with rows in slots that left after the version of the client's map."""
     client_compares_epochs: bool = True
     """A client that sees a slot in the same group, but with another epoch, knows that it has to join."""
     row_waits_for_join: bool = True
@@ -74,10 +75,12 @@ class Lease(NamedTuple):
     """The epoch of the last JOIN that was sent."""
     joined: int = -1
     """The epoch of the last JOIN that was answered with OK."""
-    keepalive: tuple[int, int] | None = None
-    """The last one, for both groups: the client's version, and when it was sent."""
+    keepalive: int = 0
+    """When the last one was sent, to both groups; 0 if none is on its way."""
     confirmed: tuple[int, ...] = (0, 0)
     """By group: until when its last confirmation lets the client trust, while that is on its way."""
+    needed: tuple[int, ...] = (0, 0)
+    """By group: the version of the map that the client must have before that confirmation counts."""
 
     @property
     def version(self) -> int:
@@ -113,7 +116,7 @@ class Lease(NamedTuple):
         is_idle = is_idle and min(self.trusted) == self.now + TIMEOUT
         if self.now < self.end and (is_idle or not self.is_punctual):
             now = self.now + 1
-            keepalive = self.keepalive if self.keepalive and self.keepalive[1] + TIMEOUT > now else None
+            keepalive = self.keepalive if self.keepalive + TIMEOUT > now else 0
             yield "a second passes", self._replace(now=now, keepalive=keepalive)
 
     def _move(self) -> Iterator[tuple[str, Lease]]:
@@ -146,18 +149,22 @@ class Lease(NamedTuple):
             yield f"group {owner + 1} gets the JOIN", self._replace(inherited=0, joined=self.epoch)
         for group, expires in enumerate(self.expires):
             if expires and self.keepalive:
-                version, sent = self.keepalive
+                sent = self.keepalive
                 after = self._replace(expires=_with(self.expires, group, self.now + TIMEOUT))
-                if self._confirms(group, version) and sent + TIMEOUT > self.trusted[group]:
-                    after = after._replace(confirmed=_with(self.confirmed, group, sent + TIMEOUT))
-                yield f"group {group + 1} gets the keepalive of {sent} with map {version}", after
+                if sent + TIMEOUT > self.trusted[group]:
+                    needed = self._needed(group)
+                    after = after._replace(
+                        confirmed=_with(self.confirmed, group, sent + TIMEOUT),
+                        needed=_with(self.needed, group, needed if needed > self.known else 0),
+                    )
+                yield f"group {group + 1} gets the keepalive of {sent}", after
 
-    def _confirms(self, group: int, version: int) -> bool:
+    def _needed(self, group: int) -> int:
         if group == self.moves % 2 and self.step != SERVED:
             had_row = not self.inherited if self.step == FROZEN else self.left_at[group] > self.moves
             if had_row:
-                return not self.rules.frozen_is_not_confirmed
-        return version >= self.left_at[group] or not self.rules.outdated_map_is_not_confirmed
+                return self.moves + 1 if self.rules.frozen_is_not_confirmed else 0
+        return self.left_at[group] if self.rules.outdated_map_is_not_confirmed else 0
 
     def _client(self) -> Iterator[tuple[str, Lease]]:
         group = self.known % 2
@@ -166,12 +173,13 @@ class Lease(NamedTuple):
             unjoined = self.believed if has_moved else self.unjoined
             yield f"the client gets map {self.version}", self._replace(known=self.version, unjoined=unjoined)
         for at, until in enumerate(self.confirmed):
-            if self.now < self.trusted[at] < until:
+            if self.now < self.trusted[at] < until and self.known >= self.needed[at]:
                 renewed = self._replace(trusted=_with(self.trusted, at, until))
+                renewed = renewed._replace(needed=_with(self.needed, at, 0))
                 text = f"group {at + 1} confirms the lease until {until}"
                 yield text, renewed._replace(confirmed=_with(self.confirmed, at, 0))
         if self.now:
-            yield "the client sends a keepalive", self._replace(keepalive=(self.known, self.now))
+            yield "the client sends a keepalive", self._replace(keepalive=self.now)
         if not self.unjoined or self.now >= self.trusted[group]:
             return
         is_later = self.trusted[group] >= self.unjoined or not self.rules.join_waits_for_later_lease

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import random
 import struct
+from itertools import pairwise
 from typing import NamedTuple
 
 import pytest
@@ -25,7 +26,6 @@ from quorate.router.session.connections import REFRESH_MS
 from quorate.router.session.former_moves import MOVED_KEPT_MAX
 from quorate.router.session.leases import SlotLease
 from quorate.router.session.settings import SessionSettings
-from quorate.shards.jobs.outgoing_moves import FREEZE_GAP_MS
 from tests.helpers.chance import TIMES
 from tests.helpers.moving_model import Cell, MovingCluster
 from tests.helpers.router_driver import Driver, counter, lock, number, spread_map
@@ -377,6 +377,46 @@ def test_a_lease_is_confirmed_in_the_gaps_between_many_moves() -> None:
     assert not driver.lost
 
 
+@pytest.mark.parametrize("overlap", [False, True])
+def test_what_stays_in_a_group_is_confirmed_during_moves_without_gaps(overlap: bool) -> None:
+    cluster = MovingCluster(groups=2, cells=24)
+    driver = Driver(cluster, settings=SessionSettings(timeout_ms=4000))
+    refs = [counter(f"c{at}") for at in range(200)]
+    driver.wait(*(add(driver, ref) for ref in refs))
+    kept = lock("l")
+    _, lease = acquired(driver, kept)
+    home = cell_of(driver, kept)
+    leaving = [cell for cell in cluster.cells if cell.owner is home.owner and cell is not home]
+    for cell, following in pairwise(leaving):
+        cluster.freeze(cell)
+        driver.pass_ms(500)
+        if overlap:
+            cluster.freeze(following)
+        driver.pass_ms(500)
+        cluster.activate(cell, 3 - home.owner.id)
+        cluster.publish(cell)
+    assert lease.clock.is_alive(driver.now_ms)
+    assert not driver.lost
+
+
+def test_a_confirmation_during_a_move_does_not_count_for_the_slots_that_leave() -> None:
+    cluster = MovingCluster()
+    driver = Driver(cluster, settings=SessionSettings(timeout_ms=4000))
+    ref = lock("l")
+    _, lease = acquired(driver, ref)
+    cell, promised_ms = cell_of(driver, ref), lease.clock.deadline_ms
+    own = driver.core.lease(cell.owner.id)
+    cluster.freeze(cell)
+    cluster.activate(cell, next_group(cell))
+    cluster.lead(cell.owner.id, 0)
+    driver.pass_ms(2500)
+    assert lease.clock.deadline_ms == promised_ms
+    cluster.publish(cell)
+    driver.pass_ms(300)
+    assert own is not None and own.deadline_ms > promised_ms + 2000
+    assert lease.clock.deadline_ms == promised_ms
+
+
 def test_a_client_renews_all_its_leases_when_it_sees_slots_move() -> None:
     driver = Driver(MovingCluster())
     held = {ref: acquired(driver, ref)[1] for ref in (lock(f"l{at}") for at in range(12))}
@@ -678,9 +718,6 @@ def test_each_command_counts_once_whatever_moves_and_fails(seed: int) -> None:
     asked: dict[str, Call] = {}
     moving: list[tuple[int, Cell]] = []
 
-    busy_until_ms: dict[int, int] = {}
-    """By group. Like a real one, it leaves a gap between two moves, in which it confirms leases."""
-
     def finish(cell: Cell) -> None:
         if rng.random() < 0.2:
             cluster.thaw(cell)
@@ -713,8 +750,7 @@ def test_each_command_counts_once_whatever_moves_and_fails(seed: int) -> None:
                 asked[ref.name] = driver.command(ref, LockOp.ACQUIRE, [], deferred=True)
         elif step < 0.72:
             cell = rng.choice(cluster.cells)
-            if not cell.is_frozen and driver.now_ms >= busy_until_ms.get(cell.owner.id, 0):
-                busy_until_ms[cell.owner.id] = driver.now_ms + 300 + FREEZE_GAP_MS
+            if not cell.is_frozen:
                 cluster.freeze(cell)
                 moving.append((driver.now_ms, cell))
         elif step < 0.84 and moving:

@@ -242,11 +242,13 @@ def test_keepalives_of_sessions_with_rows_in_slots_that_left_need_a_newer_map() 
     assert source.applier.left_at(number) == FROZEN
     made.activate(move)
     assert source.applier.left_at(number) == FROZEN
+    assert source.applier.awaited_map(number) == [0, 0, 1], "slot 0, with its epoch"
     made.release(move)
     for replica in source.replicas:
         replica.flush()
         replica.restart()
         assert replica.applier.left_at(number) == 7
+        assert replica.applier.awaited_map(number) == [7]
     numbering = made.clients[1].numberings[0]
     target = made.groups[1].applier
     inherited = target.registration_in(0, numbering.session_id, numbering.number)
