@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from quorate.bench.etcd_api.requests import Request
-from quorate.shards.etcd.protobuf import Message
+from quorate.shards.etcd.messages import Fields
 
 _KV: Final = "/etcdserverpb.KV/"
 _LEASE: Final = "/etcdserverpb.Lease/"
@@ -29,7 +29,7 @@ def _compact(revision: int) -> Request:
     return Request(f"{_KV}Compact", "Compaction", {"revision": revision})
 
 
-def _txn(*success: Message, compare: list[Message] | None = None) -> Request:
+def _txn(*success: Fields, compare: list[Fields] | None = None) -> Request:
     return Request(f"{_KV}Txn", "Txn", {"compare": compare or [], "success": list(success)})
 
 
@@ -41,7 +41,7 @@ def _revoke(lease: int) -> Request:
     return Request(f"{_LEASE}LeaseRevoke", "LeaseRevoke", {"ID": lease})
 
 
-def _step(kind: str, key: bytes, **more: Any) -> Message:
+def _step(kind: str, key: bytes, **more: Any) -> Fields:
     return {f"request_{kind}": {"key": key, **more}}
 
 
@@ -129,7 +129,7 @@ def _revisions() -> Iterator[Request]:
     yield Request(f"{_KV}Nothing", "Range", {"key": b"a"})
 
 
-def dialogue(revision: int) -> Iterator[tuple[Message, int]]:
+def dialogue(revision: int) -> Iterator[tuple[Fields, int]]:
     """Requests on a stream of watches, each with the number of its answers. ``revision``: the present one,
     and 12 is the oldest that can be read."""
     yield {"create_request": {"key": b"w", "range_end": b"x"}}, 1

@@ -9,9 +9,8 @@ from typing import Any, Final, NamedTuple
 
 from quorate.bench.etcd_api.cases import cases, dialogue
 from quorate.bench.etcd_api.client import Connection
-from quorate.bench.etcd_api.requests import Request, Requests
-from quorate.shards.etcd.messages import SCHEMAS
-from quorate.shards.etcd.protobuf import Message, decode, encode
+from quorate.bench.etcd_api.requests import Request, Requests, fields_of
+from quorate.shards.etcd.messages import Fields, encode
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 DIALOGUE: Final = "Dialogue"
@@ -21,8 +20,6 @@ WATCH_EACH: Final = 25
 """So many requests lie between two watches."""
 _UNDEFINED: Final = ("cluster_id", "member_id", "raft_term")
 """Fields of headers that differ between clusters."""
-_WATCH_REQUEST: Final = SCHEMAS["WatchRequest"]
-_WATCH_RESPONSE: Final = SCHEMAS["WatchResponse"]
 
 
 class Difference(NamedTuple):
@@ -48,7 +45,7 @@ def ask(server: Connection, request: Request) -> Any:
     status, text, data = server.call(request.path, request.encode())
     if status:
         return [status, text]
-    answer = decode(SCHEMAS[f"{request.name}Response"], data)
+    answer = fields_of(f"{request.name}Response", data)
     if request.name == "LeaseTimeToLive":  # Time passes, and etcd lists keys in no order.
         answer.update(TTL=answer["TTL"] > 0, keys=sorted(answer["keys"]))
     if request.name == "LeaseLeases":
@@ -56,15 +53,15 @@ def ask(server: Connection, request: Request) -> Any:
     return plain(answer)
 
 
-def watch(server: Connection, request: Message, revision: int) -> Any:
+def watch(server: Connection, request: Fields, revision: int) -> Any:
     """The events of a watch up to a revision, and how it ended. Servers do not tell progress while a watch
     is behind, and releases of etcd before 3.5.8 tell it too early. So it asks when nothing more comes."""
     stream = server.begin(WATCH)
-    stream.send(encode(_WATCH_REQUEST, {"create_request": request}))
+    stream.send(encode("WatchRequest", {"create_request": request}))
     events: list[Any] = []
-    ask_progress = partial(stream.send, encode(_WATCH_REQUEST, {"progress_request": {}}))
+    ask_progress = partial(stream.send, encode("WatchRequest", {"progress_request": {}}))
     for data in stream.messages(SETTLE_S, ask_progress):
-        answer = decode(_WATCH_RESPONSE, data)
+        answer = fields_of("WatchResponse", data)
         if answer["canceled"]:
             return [events, "canceled", answer["compact_revision"], answer["cancel_reason"]]
         if answer["watch_id"] == -1 and answer["header"]["revision"] >= revision:
@@ -73,21 +70,21 @@ def watch(server: Connection, request: Message, revision: int) -> Any:
     return [events, "ended", stream.status, stream.text]
 
 
-def converse(server: Connection, steps: Iterable[tuple[Message, int]]) -> Any:
+def converse(server: Connection, steps: Iterable[tuple[Fields, int]]) -> Any:
     """The answers on a stream of watches: ``steps`` has requests, and how many answers each has."""
     stream = server.begin(WATCH)
-    last: Message = {}
+    last: Fields = {}
 
     def ask_again() -> None:
         if "progress_request" in last:  # No answer means that some watch was behind.
-            stream.send(encode(_WATCH_REQUEST, last))
+            stream.send(encode("WatchRequest", last))
 
     answers = stream.messages(SETTLE_S, ask_again)
     found: list[Any] = []
     for request, count in steps:
         last = request
-        stream.send(encode(_WATCH_REQUEST, request))
-        found += [plain(decode(_WATCH_RESPONSE, next(answers))) for _ in range(count)]
+        stream.send(encode("WatchRequest", request))
+        found += [plain(fields_of("WatchResponse", next(answers))) for _ in range(count)]
     return found
 
 

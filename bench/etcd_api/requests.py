@@ -5,13 +5,30 @@ from __future__ import annotations
 from random import Random
 from typing import Final, NamedTuple
 
-from quorate.shards.etcd.messages import SCHEMAS
-from quorate.shards.etcd.protobuf import Message, encode
+from quorate.shards.etcd.messages import FIELDS, Field, Fields, Message, decode, encode
 
 KEYS: Final = (b"a", b"a/1", b"a/2", b"a0", b"b", b"b\x00", b"c", b"\x00x", b"\xff", b"z" * 40)
 ENDS: Final = (b"", b"\x00", b"a", b"a0", b"b", b"c", b"d", b"\xff\xff")
 LEASES: Final = (7, 8, -5, 1 << 62)
 DEPTH_MAX: Final = 2
+
+
+def fields_of(kind: str, data: bytes) -> Fields:
+    """Decodes a message to plain values. It has all its fields; messages that were not sent are None."""
+    return _fields(kind, decode(kind, data))
+
+
+def _fields(kind: str, message: Message) -> Fields:
+    return {field.name: _value(field, message) for field in FIELDS[kind]}
+
+
+def _value(field: Field, message: Message) -> object:
+    value = getattr(message, field.name)
+    if field.kind not in FIELDS:
+        return list(value) if field.is_list else value
+    if field.is_list:
+        return [_fields(field.kind, one) for one in value]
+    return _fields(field.kind, value) if message.HasField(field.name) else None
 
 
 class Request(NamedTuple):
@@ -20,11 +37,11 @@ class Request(NamedTuple):
     path: str
     name: str
     """The name of its message, without ``Request``."""
-    message: Message
+    message: Fields
 
     def encode(self) -> bytes:
         """The message's bytes."""
-        return encode(SCHEMAS[f"{self.name}Request"], self.message)
+        return encode(f"{self.name}Request", self.message)
 
 
 class Requests:
@@ -74,7 +91,7 @@ class Requests:
     def _is(self, share: float) -> bool:
         return self._random.random() < share
 
-    def _put(self) -> Message:
+    def _put(self) -> Fields:
         return {
             "key": self._key(), "value": self._value(), "lease": self._lease(), "prev_kv": self._is(0.4),
             "ignore_value": self._is(0.08), "ignore_lease": self._is(0.08),
@@ -86,12 +103,12 @@ class Requests:
     def _lease(self) -> int:
         return self._random.choice((*LEASES, 9)) if self._is(0.2) else 0
 
-    def _delete(self) -> Message:
+    def _delete(self) -> Fields:
         return {"key": self._key(), "range_end": self._end(), "prev_kv": self._is(0.5)}
 
-    def _range(self) -> Message:
+    def _range(self) -> Fields:
         random = self._random
-        message: Message = {
+        message: Fields = {
             "key": self._key(), "range_end": self._end(), "limit": random.choice((0, 0, 1, 2, 3, 100)),
             "serializable": self._is(0.2), "keys_only": self._is(0.2), "count_only": self._is(0.1),
         }  # fmt: skip
@@ -106,9 +123,9 @@ class Requests:
             message[name] = self._revision()
         return message
 
-    def _compare(self) -> Message:
+    def _compare(self) -> Fields:
         random, target = self._random, self._random.randrange(5)
-        message: Message = {"result": random.randrange(4), "target": target, "key": self._key()}
+        message: Fields = {"result": random.randrange(4), "target": target, "key": self._key()}
         if target == 0:
             message["version"] = random.randrange(4)
         elif target == 3:
@@ -121,7 +138,7 @@ class Requests:
             message["range_end"] = self._end()
         return message
 
-    def _transaction(self, depth: int = 0) -> Message:
+    def _transaction(self, depth: int = 0) -> Fields:
         random = self._random
         return {
             "compare": [self._compare() for _ in range(random.choice((0, 1, 1, 2)))],
@@ -129,7 +146,7 @@ class Requests:
             "failure": [self._operation(depth) for _ in range(random.choice((0, 1, 2)))],
         }  # fmt: skip
 
-    def _operation(self, depth: int) -> Message:
+    def _operation(self, depth: int) -> Fields:
         kinds = ("put", "put", "range", "delete_range", "txn")[: 5 if depth < DEPTH_MAX else 4]
         kind = self._random.choice(kinds)
         if kind == "txn":
@@ -137,7 +154,7 @@ class Requests:
         make = {"put": self._put, "range": self._range, "delete_range": self._delete}[kind]
         return {f"request_{kind}": make()}
 
-    def watch(self, oldest: int) -> Message:
+    def watch(self, oldest: int) -> Fields:
         """A watch from a revision that can still be read, or just before."""
         return {
             "key": self._key(), "range_end": self._end(), "prev_kv": self._is(0.5),

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from quorate.primitives.etcd_steps import EtcdEntry
-from quorate.shards.etcd.protobuf import varint
 from quorate.shards.etcd.translation import encode_entry
+from quorate.shards.etcd.varints import varint
 
 _EVENTS: Final = b"\x5a"
 """The field of a ``WatchResponse`` that has an event."""

@@ -9,7 +9,7 @@ from zlib import crc32
 from quorate.primitives.etcd_steps import EtcdRange, Refusal
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.router.slots import slot_of_name
-from quorate.shards.etcd.protobuf import Message
+from quorate.shards.etcd.messages import Fields, Message, decode
 from quorate.shards.etcd.refusals import refusal
 from quorate.shards.etcd.space import NAME, KeySpace
 from quorate.shards.etcd.translation import encode_entry
@@ -40,12 +40,12 @@ class Cluster:
 
     # --- Cluster --------------------------------------------------------------------------------------
 
-    async def members(self, space: KeySpace, request: Message) -> Message:
+    async def members(self, space: KeySpace, request: Message) -> Fields:
         """``MemberList``"""
-        revision = (await space.state()).revision if request["linearizable"] else 0
+        revision = (await space.state()).revision if request.linearizable else 0
         return {"header": space.header(revision), "members": list(self._members())}
 
-    def _members(self) -> Iterator[Message]:
+    def _members(self) -> Iterator[Fields]:
         state = self._node.engine.cluster
         if state is None:
             return
@@ -73,7 +73,7 @@ class Cluster:
         """Whether some node leads the key space's group, as far as this one knows."""
         return bool(self._group()[1])
 
-    async def status(self, space: KeySpace, request: Message) -> Message:
+    async def status(self, space: KeySpace, request: Message) -> Fields:
         """``Status``"""
         state = await space.state()
         driver, leader = self._group()
@@ -86,21 +86,21 @@ class Cluster:
             "errors": [_alarm_text(space)] if self._node.engine.disk.shortage else [],
         }  # fmt: skip
 
-    async def alarm(self, space: KeySpace, request: Message) -> Message:
+    async def alarm(self, space: KeySpace, request: Message) -> Fields:
         """``Alarm``: a full disk is one, which ends by itself."""
         alarms = []
-        if request["action"] == _GET and self._node.engine.disk.shortage:
+        if request.action == _GET and self._node.engine.disk.shortage:
             alarms.append({"memberID": space.member.number, "alarm": _NO_SPACE})
         return {"header": space.header((await space.state()).revision), "alarms": alarms}
 
-    async def defragment(self, space: KeySpace, request: Message) -> Message:
+    async def defragment(self, space: KeySpace, request: Message) -> Fields:
         """``Defragment``: there is nothing to do, since the store does it all the time."""
         return {"header": space.header(0)}
 
-    async def hash_of_keys(self, space: KeySpace, request: Message) -> Message:
+    async def hash_of_keys(self, space: KeySpace, request: Message) -> Fields:
         """``HashKV``: equal at all nodes for the same revision."""
         state = await space.state()
-        revision = request["revision"] or state.revision
+        revision = request.revision or state.revision
         if revision > state.revision:
             raise refusal(Refusal.FUTURE)
         found = await space.range(EtcdRange(b"\x00", b"\x00", revision))
@@ -109,9 +109,9 @@ class Cluster:
             value = crc32(encode_entry(entry), value)
         return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest}
 
-    async def hash_of_all(self, space: KeySpace, request: Message) -> Message:
+    async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:
         """``Hash``"""
-        answer = await self.hash_of_keys(space, {"revision": 0})
+        answer = await self.hash_of_keys(space, decode("HashKVRequest", b""))
         return {"header": answer["header"], "hash": answer["hash"]}
 
 

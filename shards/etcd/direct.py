@@ -23,7 +23,7 @@ from quorate.router.session.calls import Call as Asked
 from quorate.router.session.calls import CallKind
 from quorate.router.session.core import SessionCore
 from quorate.shards.etcd.link import FAILED, Link
-from quorate.shards.etcd.protobuf import Malformed, read_varint, varint
+from quorate.shards.etcd.varints import Malformed, read_varint, varint
 from quorate.shards.process.faults import ends_node, faults
 
 if TYPE_CHECKING:

@@ -30,10 +30,9 @@ from quorate.shards.etcd.feed import Feed
 from quorate.shards.etcd.leases import Renewals, keep_alive
 from quorate.shards.etcd.link import Direct, Link
 from quorate.shards.etcd.locks import Queues
-from quorate.shards.etcd.messages import SCHEMAS
+from quorate.shards.etcd.messages import Fields, Malformed, Message, decode, encode
 from quorate.shards.etcd.methods import Exchange, Streaming, Unary
 from quorate.shards.etcd.port import Port
-from quorate.shards.etcd.protobuf import Malformed, Message, decode, encode
 from quorate.shards.etcd.refusals import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
@@ -66,7 +65,7 @@ _TERM: Final = 1
 _NAME_SHOWN: Final = 100
 """The audit log has so much of a name that failed to log in."""
 
-Method = Callable[["_Session", Message], Awaitable[Message]]
+Method = Callable[["_Session", Message], Awaitable[Fields]]
 
 
 class _Session:
@@ -365,7 +364,7 @@ class Gateway:
         return found
 
     def _served(self, request: str, response: str, method: Method) -> Unary:
-        asked, told = SCHEMAS[f"{request}Request"], SCHEMAS[f"{response}Response"]
+        asked, told = f"{request}Request", f"{response}Response"
 
         async def serve(peer: Peer, data: bytes) -> bytes:
             try:
@@ -406,21 +405,21 @@ class Gateway:
 
     async def _authenticate(self, peer: Peer, data: bytes) -> bytes:
         """``Authenticate``: the password is a token of the user, which then identifies each call."""
-        request = decode(SCHEMAS["AuthenticateRequest"], data)
+        request = decode("AuthenticateRequest", data)
         if not self._authenticator.access().is_on:
             raise refusal(AUTH_NOT_ENABLED)
-        token = await self._authenticator.check(request["password"])
-        if token is None or token.user != request["name"]:
-            raise self._refused(peer, AUTH_FAILED, request["name"])
-        caller = await self._caller(peer._replace(token=request["password"]))
+        token = await self._authenticator.check(request.password)
+        if token is None or token.user != request.name:
+            raise self._refused(peer, AUTH_FAILED, request.name)
+        caller = await self._caller(peer._replace(token=request.password))
         header = await self._header(tells_revision=not self._rights.denial(caller))
-        return encode(SCHEMAS["AuthenticateResponse"], {"header": header, "token": request["password"]})
+        return encode("AuthenticateResponse", {"header": header, "token": request.password})
 
     async def _tell_auth(self, peer: Peer, data: bytes) -> bytes:
         """``AuthStatus``: answers everybody, and so does not tell the revision."""
         header = await self._header(tells_revision=False)
         answer = {"header": header, "enabled": self._authenticator.access().is_on, "authRevision": 1}
-        return encode(SCHEMAS["AuthStatusResponse"], answer)
+        return encode("AuthStatusResponse", answer)
 
     async def _header(self, *, tells_revision: bool) -> bytes:
         """The header of an answer to a caller without a session."""
@@ -440,7 +439,7 @@ class Gateway:
         return None
 
 
-def _of_space(function: Callable[[KeySpace, Message], Awaitable[Message]]) -> Method:
+def _of_space(function: Callable[[KeySpace, Message], Awaitable[Fields]]) -> Method:
     return lambda session, request: function(session.space, request)
 
 
@@ -448,7 +447,7 @@ def _of_queues(name: str) -> Method:
     return lambda session, request: getattr(session.queues, name)(request)
 
 
-def _grant(session: _Session, request: Message) -> Awaitable[Message]:
+def _grant(session: _Session, request: Message) -> Awaitable[Fields]:
     return leases.grant(session.space, request, session.random)
 
 

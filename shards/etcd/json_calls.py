@@ -16,10 +16,9 @@ from quorate.router.grpc.status import Status
 from quorate.shards.etcd.calls import Failure, Peer, failure_in
 from quorate.shards.etcd.json_messages import read_messages, to_json
 from quorate.shards.etcd.link import FAILED, Link
-from quorate.shards.etcd.messages import SCHEMAS
+from quorate.shards.etcd.messages import Malformed
 from quorate.shards.etcd.methods import Streaming, Unary
 from quorate.shards.etcd.plain_http import PlainCall, PlainHttp
-from quorate.shards.etcd.protobuf import Malformed, Schema, decode
 from quorate.shards.etcd.refusals import STOPPED
 from quorate.shards.etcd.unserved import UNSERVED
 from quorate.shards.process.faults import Contained
@@ -60,16 +59,16 @@ _PATHS: Final = """
 class _Method(NamedTuple):
     path: bytes
     """That of gRPC."""
-    request: Schema
-    response: Schema
+    request: str
+    response: str
 
 
 def _methods() -> Iterator[tuple[str, _Method]]:
     for line in _PATHS.split("\n")[1:-1]:
         path, method, name = line.split()
-        yield path, _Method(f"/{method}".encode(), SCHEMAS[f"{name}Request"], SCHEMAS[f"{name}Response"])
+        yield path, _Method(f"/{method}".encode(), f"{name}Request", f"{name}Response")
     for refused in UNSERVED:  # They say so, whatever the request says.
-        yield refused.json_path, _Method(refused.path, SCHEMAS["StatusRequest"], SCHEMAS["StatusResponse"])
+        yield refused.json_path, _Method(refused.path, "StatusRequest", "StatusResponse")
 
 
 _METHODS: Final[Mapping[str, _Method]] = dict(_methods())
@@ -100,7 +99,7 @@ class _JsonExchange:
         return self._received.popleft() if self._received else None
 
     def send(self, message: bytes) -> None:
-        self.tell({"result": to_json(self._method.response, decode(self._method.response, message))})
+        self.tell({"result": to_json(self._method.response, message)})
 
     def tell(self, line: Any, status: int = 200) -> None:
         """Sends a line."""
@@ -160,7 +159,7 @@ class JsonCalls:
             if failure is None:
                 raise
             return _error(failure)
-        return 200, _json(to_json(method.response, decode(method.response, answer)))
+        return 200, _json(to_json(method.response, answer))
 
     @staticmethod
     async def _converse(exchange: _JsonExchange, streaming: Streaming, call: PlainCall) -> None:

@@ -4,56 +4,23 @@ and members of enumerations have names. Fields without a value are left out."""
 from __future__ import annotations
 
 import json
-from base64 import b64decode, b64encode
-from collections.abc import Mapping
+from base64 import b64decode
 from typing import Any, Final
 
-from quorate.shards.etcd.protobuf import Field, Malformed, Message, Schema, encode
+from google.protobuf.json_format import MessageToDict
 
-_ENUMERATIONS: Final[Mapping[tuple[str, str], tuple[str, ...]]] = {
-    ("RangeRequest", "sort_order"): ("NONE", "ASCEND", "DESCEND"),
-    ("RangeRequest", "sort_target"): ("KEY", "VERSION", "CREATE", "MOD", "VALUE"),
-    ("Compare", "result"): ("EQUAL", "GREATER", "LESS", "NOT_EQUAL"),
-    ("Compare", "target"): ("VERSION", "CREATE", "MOD", "VALUE", "LEASE"),
-    ("Event", "type"): ("PUT", "DELETE"),
-    ("WatchCreateRequest", "filters"): ("NOPUT", "NODELETE"),
-    ("AlarmRequest", "action"): ("GET", "ACTIVATE", "DEACTIVATE"),
-    ("AlarmRequest", "alarm"): ("NONE", "NOSPACE", "CORRUPT"),
-    ("AlarmMember", "alarm"): ("NONE", "NOSPACE", "CORRUPT"),
-}
-"""The names of numbers, by message and field."""
-_SHORT: Final = frozenset({"hash"})
-"""Numbers of 32 bits, which JSON has as numbers."""
+from quorate.shards.etcd.messages import ENUMERATIONS, FIELDS, Field, Fields, Malformed, decode, encode
+
 _DEPTH_MAX: Final = 100
 
 
-def to_json(schema: Schema, message: Message) -> dict[str, Any]:
-    """A decoded message as an object of JSON."""
-    found: dict[str, Any] = {}
-    for field in schema.fields:
-        value = message[field.name]
-        if field.is_repeated:
-            if value:
-                found[field.name] = [_shown(schema, field, one) for one in value]
-        elif value is not None and (value or field.schema is not None):
-            found[field.name] = _shown(schema, field, value)
+def to_json(kind: str, data: bytes) -> dict[str, Any]:
+    """An encoded message as an object of JSON."""
+    found: dict[str, Any] = MessageToDict(decode(kind, data), preserving_proto_field_name=True)
     return found
 
 
-def _shown(schema: Schema, field: Field, value: Any) -> Any:
-    if field.schema is not None:
-        return to_json(field.schema, value)
-    if isinstance(value, bytes):
-        return b64encode(value).decode()
-    if isinstance(value, (bool, str)):
-        return value
-    names = _ENUMERATIONS.get((schema.name, field.name))
-    if names is not None and 0 <= value < len(names):
-        return names[value]
-    return value if names is not None or field.name in _SHORT else str(value)
-
-
-def read_messages(schema: Schema, body: bytes) -> list[bytes]:
+def read_messages(kind: str, body: bytes) -> list[bytes]:
     """The encoded messages that a request has: objects of JSON, one after the other. Raises Malformed."""
     found: list[bytes] = []
     decoder = json.JSONDecoder()
@@ -61,28 +28,30 @@ def read_messages(schema: Schema, body: bytes) -> list[bytes]:
         text = body.decode().strip()
         while text:
             given, end = decoder.raw_decode(text)
-            found.append(encode(schema, from_json(schema, given)))
+            found.append(encode(kind, from_json(kind, given)))
             text = text[end:].lstrip()
     except (ValueError, RecursionError) as error:
         raise Malformed(f"the request is no JSON: {error}") from None
     return found
 
 
-def from_json(schema: Schema, given: Any, depth: int = 0) -> Message:
-    """The message that JSON describes. Unknown fields are skipped. Raises Malformed."""
+def from_json(kind: str, given: Any, depth: int = 0) -> Fields:
+    """The message that JSON describes. Unknown fields are skipped. Raises Malformed.
+
+    The parser of ``protobuf`` would drop what is no base64, and unknown names of numbers, in silence."""
     if not isinstance(given, dict) or depth > _DEPTH_MAX:
-        raise Malformed(f"{schema.name} is no object")
-    message: Message = {}
-    for field in schema.fields:
+        raise Malformed(f"{kind} is no object")
+    message: Fields = {}
+    for field in FIELDS[kind]:
         value = given.get(field.name)
         if value is None:
             value = given.get(_camel(field.name))
         if value is None:
             continue
-        if not field.is_repeated:
-            message[field.name] = _read(schema, field, value, depth)
+        if not field.is_list:
+            message[field.name] = _read(field, value, depth)
         elif isinstance(value, list):
-            message[field.name] = [_read(schema, field, one, depth) for one in value]
+            message[field.name] = [_read(field, one, depth) for one in value]
         else:
             raise Malformed(f"{field.name} is no list")
     return message
@@ -94,24 +63,24 @@ def _camel(name: str) -> str:
     return first + "".join([other.capitalize() for other in others])
 
 
-def _read(schema: Schema, field: Field, value: Any, depth: int) -> Any:
-    if field.schema is not None:
-        return from_json(field.schema, value, depth + 1)
-    if field.is_text:
+def _read(field: Field, value: Any, depth: int) -> Any:
+    if field.kind in FIELDS:
+        return from_json(field.kind, value, depth + 1)
+    if field.kind == "text":
         if isinstance(value, str):
             return value
-    elif field.is_bytes:
+    elif field.kind == "bytes":
         if isinstance(value, str):
             try:
                 # Many encoders break lines, and etcd skips these breaks.
                 return b64decode(value.replace("\n", "").replace("\r", ""), validate=True)
             except ValueError:
                 raise Malformed(f"{field.name} is no base64") from None
-    elif field.is_bool:
+    elif field.kind == "bool":
         if isinstance(value, bool):
             return value
     else:
-        names = _ENUMERATIONS.get((schema.name, field.name), ())
+        names = ENUMERATIONS.get(field.kind, ())
         if value in names:
             return names.index(value)
         try:

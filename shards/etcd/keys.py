@@ -9,7 +9,7 @@ from quorate.primitives.etcd_steps import EtcdDeleted, EtcdOutcome, EtcdPage, Et
 from quorate.primitives.records import U64
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.leases import has_lease
-from quorate.shards.etcd.protobuf import Message
+from quorate.shards.etcd.messages import Fields, Message
 from quorate.shards.etcd.refusals import refusal
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.translation import (
@@ -24,34 +24,34 @@ from quorate.shards.etcd.translation import (
 )
 
 
-async def read_range(space: KeySpace, request: Message) -> Message:
+async def read_range(space: KeySpace, request: Message) -> Fields:
     """``Range``"""
-    if not request["key"]:
+    if not request.key:
         raise refusal(Refusal.EMPTY_KEY)
-    found = await space.range(range_of(request), is_local=request["serializable"])
+    found = await space.range(range_of(request), is_local=request.serializable)
     return range_answer(space.header(found.revision), request, found.page)
 
 
-async def put(space: KeySpace, request: Message) -> Message:
+async def put(space: KeySpace, request: Message) -> Fields:
     """``Put``"""
     try:
         revision, outcome = await space.transact(EtcdTransaction(then=(put_of(request),)))
     except Failure as failure:
         # Of a put alone etcd judges the lease first, and in a transaction the key.
-        if failure.text == Refusal.KEY_NOT_FOUND and not await has_lease(space, request["lease"]):
+        if failure.text == Refusal.KEY_NOT_FOUND and not await has_lease(space, request.lease):
             raise refusal(Refusal.LEASE_NOT_FOUND) from None
         raise
     return put_answer(space.header(revision), outcome.results[0])
 
 
-async def delete_range(space: KeySpace, request: Message) -> Message:
+async def delete_range(space: KeySpace, request: Message) -> Fields:
     """``DeleteRange``"""
     step = delete_of(request)
     revision, outcome = await space.transact(EtcdTransaction(then=(step,)))
     return delete_answer(space.header(revision), await space.deleted(step, outcome.results[0], revision))
 
 
-async def transact(space: KeySpace, request: Message) -> Message:
+async def transact(space: KeySpace, request: Message) -> Fields:
     """``Txn``"""
     transaction = transaction_of(request)
     revision, outcome = await space.transact(transaction)
@@ -78,7 +78,7 @@ async def _completed(
     return EtcdOutcome(outcome.held, tuple(results))
 
 
-async def compact(space: KeySpace, request: Message) -> Message:
+async def compact(space: KeySpace, request: Message) -> Fields:
     """``Compact``"""
-    answer = await space.command(Op.COMPACT, [max(0, request["revision"])])
+    answer = await space.command(Op.COMPACT, [max(0, request.revision)])
     return {"header": space.header(U64.unpack_from(answer.result)[0])}

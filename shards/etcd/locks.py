@@ -26,9 +26,8 @@ from quorate.router.grpc.status import Status
 from quorate.shards.etcd import leases
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.feed import Awaited, Feed
-from quorate.shards.etcd.messages import SCHEMAS
+from quorate.shards.etcd.messages import CLASSES, Fields, Message, decode, encode
 from quorate.shards.etcd.methods import Exchange
-from quorate.shards.etcd.protobuf import Message, decode, encode
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.translation import encode_entry
 
@@ -62,7 +61,7 @@ class Queues:
         """Puts the caller's key, unless its lease has one here already. Returns the key, the revision at
         which it was created, the lease, and the former entry."""
         if not lease:
-            granted = await leases.grant(self._space, {"TTL": TTL_S, "ID": 0}, self._random)
+            granted = await leases.grant(self._space, CLASSES["LeaseGrantRequest"](TTL=TTL_S), self._random)
             lease = granted["ID"]
         key = b"%b/%x" % (name, lease & 0xFFFFFFFFFFFFFFFF if lease >= 0 else lease)
         revision, outcome = await self._space.transact(
@@ -97,26 +96,26 @@ class Queues:
 
     # --- Lock -----------------------------------------------------------------------------------------
 
-    async def lock(self, request: Message) -> Message:
+    async def lock(self, request: Message) -> Fields:
         """``Lock``"""
-        key, created, _, _ = await self._enter(request["name"], request["lease"], b"")
-        await self._wait_for_turn(request["name"], key, created)
+        key, created, _, _ = await self._enter(request.name, request.lease, b"")
+        await self._wait_for_turn(request.name, key, created)
         found = await self._space.range(EtcdRange(key))
         if not found.page.entries:
             raise Failure(Status.UNKNOWN, EXPIRED)  # The lease has ended while the caller waited.
         return {"header": self._space.header(found.revision), "key": key}
 
-    async def unlock(self, request: Message) -> Message:
+    async def unlock(self, request: Message) -> Fields:
         """``Unlock``"""
-        revision, _ = await self._space.transact(EtcdTransaction(then=(EtcdDelete(request["key"]),)))
+        revision, _ = await self._space.transact(EtcdTransaction(then=(EtcdDelete(request.key),)))
         return {"header": self._space.header(revision)}
 
     # --- Election -------------------------------------------------------------------------------------
 
-    async def campaign(self, request: Message) -> Message:
+    async def campaign(self, request: Message) -> Fields:
         """``Campaign``"""
-        name, value = request["name"], request["value"]
-        key, created, lease, former = await self._enter(name, request["lease"], value)
+        name, value = request.name, request.value
+        key, created, lease, former = await self._enter(name, request.lease, value)
         if former is not None and former.value != value:
             await self._proclaim(key, created, lease, value)
         revision = await self._wait_for_turn(name, key, created)
@@ -131,16 +130,16 @@ class Queues:
             raise Failure(Status.UNKNOWN, NOT_LEADER)
         return revision
 
-    async def proclaim(self, request: Message) -> Message:
+    async def proclaim(self, request: Message) -> Fields:
         """``Proclaim``"""
         leader = _leader_key(request)
-        revision = await self._proclaim(leader["key"], leader["rev"], leader["lease"], request["value"])
+        revision = await self._proclaim(leader.key, leader.rev, leader.lease, request.value)
         return {"header": self._space.header(revision)}
 
-    async def resign(self, request: Message) -> Message:
+    async def resign(self, request: Message) -> Fields:
         """``Resign``"""
         leader = _leader_key(request)
-        return {"header": self._space.header(await self._leave(leader["key"], leader["rev"]))}
+        return {"header": self._space.header(await self._leave(leader.key, leader.rev))}
 
     async def _leader(self, name: bytes, revision: int = 0) -> tuple[int, EtcdEntry | None]:
         """Reads the leader at a revision, or now if that is 0 or compacted. Returns the revision, too."""
@@ -152,9 +151,9 @@ class Queues:
             return await self._leader(name)
         return revision or found.revision, min(found.page.entries, key=_created, default=None)
 
-    async def leader(self, request: Message) -> Message:
+    async def leader(self, request: Message) -> Fields:
         """``Leader``"""
-        revision, entry = await self._leader(request["name"])
+        revision, entry = await self._leader(request.name)
         if entry is None:
             raise Failure(Status.UNKNOWN, NO_LEADER)
         return {"header": self._space.header(revision), "kv": encode_entry(entry)}
@@ -162,14 +161,14 @@ class Queues:
     async def observe(self, exchange: Exchange) -> None:
         """``Observe``: sends the leader, and each later one, or what it proclaims."""
         data = await exchange.receive()
-        name: bytes = decode(SCHEMAS["LeaderRequest"], data or b"")["name"]
+        name: bytes = decode("LeaderRequest", data or b"").name
         last = revision = 0
         while True:
             revision, entry = await self._leader(name, revision)
             if entry is not None and entry.mod_revision != last:
                 last = entry.mod_revision
                 answer = {"header": self._space.header(revision), "kv": encode_entry(entry)}
-                exchange.send(encode(SCHEMAS["LeaderResponse"], answer))
+                exchange.send(encode("LeaderResponse", answer))
             change = Awaited(*_below(name), revision)
             await self._feed.wait_for(change)
             revision = change.revision  # A read of the present would skip values.
@@ -180,7 +179,6 @@ def _created(entry: EtcdEntry) -> int:
 
 
 def _leader_key(request: Message) -> Message:
-    leader: Message | None = request["leader"]
-    if leader is None:
+    if not request.HasField("leader"):
         raise Failure(Status.INVALID_ARGUMENT, NO_KEY)
-    return leader
+    return request.leader

@@ -30,9 +30,9 @@ from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
 from quorate.primitives.watch import WatchPort
 from quorate.router.client.client import Client
-from quorate.shards.etcd.protobuf import varint
 from quorate.shards.etcd.refusals import failure_of
 from quorate.shards.etcd.translation import changes_nothing
+from quorate.shards.etcd.varints import varint
 
 NAME: Final = "etcd"
 """The primitive's name in each namespace."""

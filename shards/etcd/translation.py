@@ -21,8 +21,9 @@ from quorate.primitives.etcd_steps import (
     Refusal,
 )
 from quorate.primitives.limits import INT_MAX
-from quorate.shards.etcd.protobuf import Message, varint
+from quorate.shards.etcd.messages import Fields, Message
 from quorate.shards.etcd.refusals import refusal
+from quorate.shards.etcd.varints import varint
 
 _LIMIT_MAX: Final = (1 << 32) - 1
 _DESCENDING: Final = 2
@@ -60,39 +61,40 @@ def encode_entry(entry: EtcdEntry) -> bytes:
 def put_of(request: Message) -> EtcdPut:
     """The step for a ``PutRequest``."""
     flags = (
-        request["prev_kv"] * EtcdFlag.PREVIOUS
-        | request["ignore_value"] * EtcdFlag.KEEP_VALUE
-        | request["ignore_lease"] * EtcdFlag.KEEP_LEASE
+        request.prev_kv * EtcdFlag.PREVIOUS
+        | request.ignore_value * EtcdFlag.KEEP_VALUE
+        | request.ignore_lease * EtcdFlag.KEEP_LEASE
     )
-    return EtcdPut(request["key"], request["value"], request["lease"], flags)
+    return EtcdPut(request.key, request.value, request.lease, flags)
 
 
 def delete_of(request: Message) -> EtcdDelete:
     """The step for a ``DeleteRangeRequest``."""
-    return EtcdDelete(request["key"], request["range_end"], request["prev_kv"] * EtcdFlag.PREVIOUS)
+    return EtcdDelete(request.key, request.range_end, request.prev_kv * EtcdFlag.PREVIOUS)
 
 
 def is_sorted(request: Message) -> bool:
     """Whether a ``RangeRequest`` wants another order than that of the keys, so that all entries are needed
     before the first can be sent."""
-    return bool(request["sort_target"] != _BY_KEY)
+    return bool(request.sort_target != _BY_KEY)
 
 
 def range_of(request: Message) -> EtcdRange:
     """The step for a ``RangeRequest``, but for its order: see :func:`arranged`."""
-    flags = request["keys_only"] * EtcdFlag.KEYS_ONLY | request["count_only"] * EtcdFlag.COUNT_ONLY
-    if request["keys_only"] and request["sort_target"] == EtcdTarget.VALUE + 1:
+    flags = request.keys_only * EtcdFlag.KEYS_ONLY | request.count_only * EtcdFlag.COUNT_ONLY
+    if request.keys_only and request.sort_target == EtcdTarget.VALUE + 1:
         flags &= ~EtcdFlag.KEYS_ONLY  # Their values are needed for their order.
-    if not is_sorted(request) and request["sort_order"] == _DESCENDING:
+    if not is_sorted(request) and request.sort_order == _DESCENDING:
         flags |= EtcdFlag.REVERSE
-    limit = min(max(0, request["limit"]), _LIMIT_MAX - 1)
+    limit = min(max(0, request.limit), _LIMIT_MAX - 1)
     if is_sorted(request):
         # Without an order, etcd only sorts the first entries by key, and one more.
-        limit = 0 if request["sort_order"] or any(request[name] for name in _FILTERS) else limit and limit + 1
+        is_filtered = any(getattr(request, name) for name in _FILTERS)
+        limit = 0 if request.sort_order or is_filtered else limit and limit + 1
     return EtcdRange(
-        request["key"], request["range_end"], _number(request["revision"]), limit, flags,
-        _number(request["min_mod_revision"]), _number(request["max_mod_revision"]),
-        _number(request["min_create_revision"]), _number(request["max_create_revision"]),
+        request.key, request.range_end, _number(request.revision), limit, flags,
+        _number(request.min_mod_revision), _number(request.max_mod_revision),
+        _number(request.min_create_revision), _number(request.max_create_revision),
     )  # fmt: skip
 
 
@@ -102,18 +104,18 @@ def _number(given: int) -> int:
 
 def check_of(request: Message) -> EtcdCheck:
     """The check for a ``Compare``."""
-    target = request["target"]
-    number = request[_COMPARED[target]] if target in _COMPARED else 0
+    target = request.target
+    number = getattr(request, _COMPARED[target]) if target in _COMPARED else 0
     return EtcdCheck(
-        request["key"], target, request["result"], number, request["value"], request["range_end"]
+        request.key, target, request.result, number, request.value, request.range_end
     )
 
 
 def transaction_of(request: Message) -> EtcdTransaction:
     """The transaction for a ``TxnRequest``. Raises Failure."""
     return EtcdTransaction(
-        tuple(map(check_of, request["compare"])), tuple(map(_step_of, request["success"])),
-        tuple(map(_step_of, request["failure"])),
+        tuple(map(check_of, request.compare)), tuple(map(_step_of, request.success)),
+        tuple(map(_step_of, request.failure)),
     )  # fmt: skip
 
 
@@ -122,8 +124,8 @@ def _step_of(operation: Message) -> Any:
         ("request_put", put_of), ("request_range", range_of), ("request_delete_range", delete_of),
         ("request_txn", transaction_of),
     ):  # fmt: skip
-        if operation[name] is not None:
-            return make(operation[name])
+        if operation.HasField(name):
+            return make(getattr(operation, name))
     raise refusal(Refusal.KEY_NOT_FOUND)  # As etcd says about an operation that is none.
 
 
@@ -144,29 +146,30 @@ def arranged(
     """The entries that answer a ``RangeRequest``, in its order, and whether there are more."""
     if not is_sorted(request):
         return entries, has_more
-    by = _SORTED_BY.get(request["sort_target"])
+    by = _SORTED_BY.get(request.sort_target)
     if by is not None:
-        entries = sorted(entries, key=by, reverse=request["sort_order"] == _DESCENDING)
-    if request["keys_only"]:
+        entries = sorted(entries, key=by, reverse=request.sort_order == _DESCENDING)
+    if request.keys_only:
         entries = [entry._replace(value=b"") for entry in entries]
-    limit = request["limit"]
+    limit = request.limit
     return (entries[:limit], True) if 0 < limit < len(entries) else (entries, False)
 
 
-def range_answer(header: bytes, request: Message, page: EtcdPage) -> Message:
+def range_answer(header: bytes, request: Message, page: EtcdPage) -> Fields:
     """A ``RangeResponse``."""
     shown, more = arranged(request, page.entries, has_more=bool(page.after))
-    return {"header": header, "kvs": map(encode_entry, shown), "more": more, "count": page.total}
+    return {"header": header, "kvs": list(map(encode_entry, shown)), "more": more, "count": page.total}
 
 
-def put_answer(header: bytes, previous: EtcdEntry | None) -> Message:
+def put_answer(header: bytes, previous: EtcdEntry | None) -> Fields:
     """A ``PutResponse``."""
     return {"header": header, "prev_kv": None if previous is None else encode_entry(previous)}
 
 
-def delete_answer(header: bytes, deleted: EtcdDeleted) -> Message:
+def delete_answer(header: bytes, deleted: EtcdDeleted) -> Fields:
     """A ``DeleteRangeResponse``."""
-    return {"header": header, "deleted": deleted.deleted, "prev_kvs": map(encode_entry, deleted.entries)}
+    previous = list(map(encode_entry, deleted.entries))
+    return {"header": header, "deleted": deleted.deleted, "prev_kvs": previous}
 
 
 class _Revisions:
@@ -192,15 +195,15 @@ def _changes(result: Any) -> bool:
     return result.deleted > 0 if isinstance(result, EtcdDeleted) else not isinstance(result, EtcdPage)
 
 
-def transaction_answer(header: bytes, revision: int, request: Message, outcome: EtcdOutcome) -> Message:
+def transaction_answer(header: bytes, revision: int, request: Message, outcome: EtcdOutcome) -> Fields:
     """A ``TxnResponse``. ``revision``: the one after the transaction."""
     return _whole_answer(header, _Revisions(revision, outcome), request, outcome)
 
 
 def _whole_answer(
     header: bytes, revisions: _Revisions, request: Message, outcome: EtcdOutcome
-) -> Message:
-    operations: Iterable[Message] = request["success"] if outcome.held else request["failure"]
+) -> Fields:
+    operations: Iterable[Message] = request.success if outcome.held else request.failure
     answers = [
         _answer_to(revisions, operation, result)
         for operation, result in zip(operations, outcome.results, strict=True)
@@ -208,12 +211,12 @@ def _whole_answer(
     return {"header": header, "succeeded": outcome.held, "responses": answers}
 
 
-def _answer_to(revisions: _Revisions, operation: Message, result: Any) -> Message:
+def _answer_to(revisions: _Revisions, operation: Message, result: Any) -> Fields:
     if isinstance(result, EtcdOutcome):
-        return {"response_txn": _whole_answer(b"", revisions, operation["request_txn"], result)}
+        return {"response_txn": _whole_answer(b"", revisions, operation.request_txn, result)}
     header = revisions.header(result)
     if isinstance(result, EtcdPage):
-        return {"response_range": range_answer(header, operation["request_range"], result)}
+        return {"response_range": range_answer(header, operation.request_range, result)}
     if isinstance(result, EtcdDeleted):
         return {"response_delete_range": delete_answer(header, result)}
     return {"response_put": put_answer(header, result)}

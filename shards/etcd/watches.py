@@ -12,9 +12,8 @@ from quorate.primitives.etcd_steps import Refusal
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.changes import Revision, Wanted, encode_events
 from quorate.shards.etcd.feed import RETRY_S, Feed, Follower
-from quorate.shards.etcd.messages import SCHEMAS
+from quorate.shards.etcd.messages import Message, decode, encode
 from quorate.shards.etcd.methods import Exchange
-from quorate.shards.etcd.protobuf import Message, decode, encode
 from quorate.shards.etcd.space import KeySpace
 
 UNREAD_BYTES_MAX: Final = 1 << 20
@@ -29,8 +28,6 @@ _NO_PUT: Final = 0
 _NO_DELETE: Final = 1
 _DUPLICATE: Final = "mvcc: duplicate watch ID provided on the WatchStream"
 _EMPTY: Final = "mvcc: watcher range is empty"
-_REQUEST: Final = SCHEMAS["WatchRequest"]
-_RESPONSE: Final = SCHEMAS["WatchResponse"]
 
 
 class WatchStream:
@@ -55,12 +52,12 @@ class WatchStream:
         """Serves the client's requests. Its watches go on when it has sent all."""
         self.nursery.start_soon(self._tell_progress)
         while (data := await self.exchange.receive()) is not None:
-            request = decode(_REQUEST, data)
-            if request["create_request"] is not None:
-                await self._create(request["create_request"])
-            elif request["cancel_request"] is not None:
-                self._cancel(request["cancel_request"]["watch_id"])
-            elif request["progress_request"] is not None:
+            request = decode("WatchRequest", data)
+            if request.HasField("create_request"):
+                await self._create(request.create_request)
+            elif request.HasField("cancel_request"):
+                self._cancel(request.cancel_request.watch_id)
+            elif request.HasField("progress_request"):
                 self._progress()
         await trio.sleep_forever()
 
@@ -82,7 +79,7 @@ class WatchStream:
         except Failure as failure:  # Perhaps the caller may not read.
             self.send(0, watch_id=_NO_WATCH, created=True, canceled=True, cancel_reason=failure.text)
             return
-        number = request["watch_id"]
+        number = request.watch_id
         if number and number in self._watches:
             self.send(
                 state.revision, watch_id=_NO_WATCH, created=True, canceled=True, cancel_reason=_DUPLICATE
@@ -92,11 +89,11 @@ class WatchStream:
             while self._next in self._watches:
                 self._next += 1
             number, self._next = self._next, self._next + 1
-        key, end = request["key"] or b"\x00", request["range_end"]
+        key, end = request.key or b"\x00", request.range_end
         if end not in (b"", b"\x00") and end <= key:
             self.send(state.revision, watch_id=_NO_WATCH, created=True, canceled=True, cancel_reason=_EMPTY)
             return
-        start = request["start_revision"] or state.revision + 1
+        start = request.start_revision or state.revision + 1
         watch = self._watches[number] = _Watch(self, number, request, start, state.oldest)
         self.send(state.revision, watch_id=number, created=True)
         if start < state.oldest:
@@ -129,7 +126,7 @@ class WatchStream:
     def send(self, revision: int, events: Sequence[bytes] = (), **fields: object) -> None:
         """Sends an answer with encoded events."""
         self._seen = max(self._seen, revision)
-        message = encode(_RESPONSE, {"header": self.space.header(revision), **fields})
+        message = encode("WatchResponse", {"header": self.space.header(revision), **fields})
         self.exchange.send(b"".join((message, *events)))
 
     def send_events(self, revision: int, number: int, events: Sequence[bytes]) -> None:
@@ -151,11 +148,11 @@ class _Watch(Follower):
         self._stream: Final = stream
         self.number: Final = number
         self._wanted: Final = Wanted(
-            request["key"] or b"\x00", request["range_end"], puts=_NO_PUT not in request["filters"],
-            removals=_NO_DELETE not in request["filters"], previous=request["prev_kv"], oldest=oldest,
+            request.key or b"\x00", request.range_end, puts=_NO_PUT not in request.filters,
+            removals=_NO_DELETE not in request.filters, previous=request.prev_kv, oldest=oldest,
         )  # fmt: skip
-        self._is_divided: Final[bool] = request["fragment"]
-        self.tells_progress: Final[bool] = request["progress_notify"]
+        self._is_divided: Final[bool] = request.fragment
+        self.tells_progress: Final[bool] = request.progress_notify
         self.is_live = False
         """Whether it has everything that this node knows of."""
         self.had_events = False

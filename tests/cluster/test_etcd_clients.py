@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
+from quorate.bench.etcd_api.requests import fields_of
 from quorate.bench.nodes.cluster import NAMES, PEER_PORTS, Cluster
 from quorate.bench.runs.scratch import free_port
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.messages import SCHEMAS
-from quorate.shards.etcd.protobuf import decode, encode
+from quorate.shards.etcd.messages import encode
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -130,7 +130,7 @@ def test_a_watch_does_not_tell_what_was_before_the_oldest_revision(nodes: Nodes)
             client.ask("Put", key=b"old", value=value)["header"]["revision"] for value in (b"1", b"2", b"3")
         ]
         assert [next(recent)["kv"]["value"] for _ in range(3)] == [b"1", b"2", b"3"]
-        compaction = encode(SCHEMAS["CompactionRequest"], {"revision": second})
+        compaction = encode("CompactionRequest", {"revision": second})
         assert client.call("/etcdserverpb.KV/Compact", compaction).status == Status.OK
         events = late.watch(b"old", start_revision=second, prev_kv=True).events()
         assert [next(events)["prev_kv"], next(events)["prev_kv"]["value"]] == [None, b"2"]
@@ -144,7 +144,7 @@ def test_a_watch_that_a_compaction_ends_can_begin_again_where_it_is_told(nodes: 
         removed = client.ask("DeleteRange", key=b"many/", range_end=b"many0")
         assert removed["deleted"] == 300
         revision = removed["header"]["revision"]
-        compaction = encode(SCHEMAS["CompactionRequest"], {"revision": revision})
+        compaction = encode("CompactionRequest", {"revision": revision})
         assert client.call("/etcdserverpb.KV/Compact", compaction).status == Status.OK
         again = watching.watch(b"many/", range_end=b"many0", start_revision=revision).compacted()
         assert again == revision + 1
@@ -198,8 +198,8 @@ def test_an_observer_gets_each_value_that_the_leader_proclaims(nodes: Nodes) -> 
         lease = client.ask("LeaseGrant", TTL=600)["ID"]
         leader = client.ask("Campaign", name=b"e", lease=lease, value=b"first")["leader"]
         stream = observer.begin("/v3electionpb.Election/Observe")
-        stream.send(encode(SCHEMAS["LeaderRequest"], {"name": b"e"}))
-        seen = (decode(SCHEMAS["LeaderResponse"], one)["kv"]["value"] for one in stream.messages())
+        stream.send(encode("LeaderRequest", {"name": b"e"}))
+        seen = (fields_of("LeaderResponse", one)["kv"]["value"] for one in stream.messages())
         assert next(seen) == b"first"
         for value in values:
             client.ask("Proclaim", leader=leader, value=value)

@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 from quorate.shards.etcd.json_messages import read_messages
-from quorate.shards.etcd.messages import SCHEMAS
+from quorate.shards.etcd.messages import Malformed, decode
 from quorate.shards.etcd.plain_http import PlainHttp
-from quorate.shards.etcd.protobuf import Malformed, decode, encode
 from tests.fuzz.target import read, same, target
 
-_TXN = SCHEMAS["TxnRequest"]
 _JSON = b"""{"compare":[{"key":"YQ==","target":"CREATE","create_revision":"0"}],
 "success":[{"request_txn":{"success":[{"request_put":{"key":"YQ==","value":"MQ==","lease":"-7"}}]}}]}"""
 
 
-@target("etcd-messages", "transactions of etcd's clients", tuple(read_messages(_TXN, _JSON)))
+@target("etcd-messages", "transactions of etcd's clients", tuple(read_messages("TxnRequest", _JSON)))
 def etcd_messages(data: bytes) -> None:
     """Bytes are a message, which stays the same when it is encoded anew, or the documented error."""
-    message = read(lambda given: decode(_TXN, given), data, Malformed)
+    message = read(lambda given: decode("TxnRequest", given), data, Malformed)
     if message is not None:
-        same(decode(_TXN, encode(_TXN, message)), message, "encoded anew")
+        same(decode("TxnRequest", message.SerializeToString()), message, "encoded anew")
 
 
 @target(
@@ -32,5 +30,5 @@ def etcd_json(data: bytes) -> None:
     if data:
         http.receive(data)
     while http.call is not None:
-        read(lambda given: read_messages(_TXN, given), http.call.body, Malformed)
+        read(lambda given: read_messages("TxnRequest", given), http.call.body, Malformed)
         http.answer(200, b"{}")

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from quorate.bench.etcd_api.client import Connection, Stream
-from quorate.shards.etcd.messages import SCHEMAS
-from quorate.shards.etcd.protobuf import Message, decode, encode
+from quorate.bench.etcd_api.requests import fields_of
+from quorate.shards.etcd.messages import Fields, encode
 
 PATHS = {
     "Put": "etcdserverpb.KV", "Range": "etcdserverpb.KV", "DeleteRange": "etcdserverpb.KV",
@@ -30,13 +30,13 @@ class Refused(Exception):
 class EtcdClient(Connection):
     """A client of one server."""
 
-    def ask(self, method: str, **fields: Any) -> Message:
+    def ask(self, method: str, **fields: Any) -> Fields:
         """Makes a call. Raises Refused."""
-        request = encode(SCHEMAS[f"{method}Request"], fields)
+        request = encode(f"{method}Request", fields)
         status, text, answer = self.call(f"/{PATHS[method]}/{method}", request)
         if status:
             raise Refused(status, text)
-        return decode(SCHEMAS[f"{method}Response"], answer)
+        return fields_of(f"{method}Response", answer)
 
     def values(self, key: bytes, end: bytes = b"") -> list[bytes]:
         """The values of a key, or of a range."""
@@ -50,27 +50,27 @@ class EtcdClient(Connection):
 class EtcdWatch:
     """The only watch on its stream."""
 
-    def __init__(self, stream: Stream, key: bytes, fields: Message) -> None:
+    def __init__(self, stream: Stream, key: bytes, fields: Fields) -> None:
         self._stream = stream
-        stream.send(encode(SCHEMAS["WatchRequest"], {"create_request": {"key": key, **fields}}))
+        stream.send(encode("WatchRequest", {"create_request": {"key": key, **fields}}))
         self._messages = stream.messages()
         first = next(self._messages, None)
         if first is None:
             raise Refused(stream.status, stream.text)
-        created = decode(SCHEMAS["WatchResponse"], first)
+        created = fields_of("WatchResponse", first)
         assert created["created"] and not created["canceled"], created
 
-    def events(self) -> Iterator[Message]:
+    def events(self) -> Iterator[Fields]:
         """The events. Raises Refused when the server ends the stream."""
         for message in self._messages:
-            answer = decode(SCHEMAS["WatchResponse"], message)
+            answer = fields_of("WatchResponse", message)
             assert not answer["canceled"], answer
             yield from answer["events"]
         raise Refused(self._stream.status, self._stream.text)
 
     def compacted(self) -> int:
         """The server ends the watch without an event. Returns the revision with which it can begin again."""
-        answer = decode(SCHEMAS["WatchResponse"], next(self._messages))
+        answer = fields_of("WatchResponse", next(self._messages))
         assert answer["canceled"] and not answer["events"], answer
         revision: int = answer["compact_revision"]
         return revision

@@ -20,8 +20,7 @@ from quorate.primitives.etcd_steps import (
     encode_transaction,
 )
 from quorate.shards.etcd.direct import entries_of, read_put, read_range
-from quorate.shards.etcd.messages import SCHEMAS
-from quorate.shards.etcd.protobuf import Malformed, decode, encode
+from quorate.shards.etcd.messages import Malformed, decode, encode
 from quorate.shards.etcd.translation import put_of, range_answer, range_of
 
 KEYS = some.binary(max_size=200)
@@ -39,31 +38,31 @@ RANGES = some.fixed_dictionaries({}, optional={
 
 @given(PUTS)
 def test_a_plain_put_becomes_the_same_transaction(request: dict[str, Any]) -> None:
-    data = encode(SCHEMAS["PutRequest"], request)
+    data = encode("PutRequest", request)
     found = read_put(data)
     assert (found is None) is request.get("prev_kv", False)
-    step = put_of(decode(SCHEMAS["PutRequest"], data))
+    step = put_of(decode("PutRequest", data))
     assert found in (None, encode_transaction(EtcdTransaction(then=(step,))))
 
 
 @given(RANGES)
 def test_a_plain_range_is_the_same(request: dict[str, Any]) -> None:
-    data = encode(SCHEMAS["RangeRequest"], request)
+    data = encode("RangeRequest", request)
     found = read_range(data)
     is_plain = request.get("key") and not request.get("limit") and not request.get("sort_order")
     assert (found is not None) is bool(is_plain and request.get("revision", 0) >= 0)
     if found is not None:
-        asked = encode_range(range_of(decode(SCHEMAS["RangeRequest"], data)))
+        asked = encode_range(range_of(decode("RangeRequest", data)))
         assert found == (asked, request.get("serializable", False))
 
 
 def general_put(data: bytes) -> bytes:
-    return encode_transaction(EtcdTransaction(then=(put_of(decode(SCHEMAS["PutRequest"], data)),)))
+    return encode_transaction(EtcdTransaction(then=(put_of(decode("PutRequest", data)),)))
 
 
 def general_range(data: bytes) -> tuple[bytes, bool]:
-    request = decode(SCHEMAS["RangeRequest"], data)
-    return encode_range(range_of(request)), request["serializable"]
+    request = decode("RangeRequest", data)
+    return encode_range(range_of(request)), request.serializable
 
 
 @given(some.binary(max_size=50))
@@ -89,7 +88,7 @@ def test_entries_are_told_alike(entries: list[tuple[bytes, bytes, int, int]]) ->
         page += b"".join((head, struct.pack(">I", len(key)), key, struct.pack(">I", len(value)), value))
     found = decode_page(page)
     assert isinstance(found, EtcdPage)
-    whole = encode(SCHEMAS["RangeResponse"], range_answer(b"", {"sort_target": 0}, found))
+    whole = encode("RangeResponse", range_answer(b"", decode("RangeRequest", b""), found))
     kvs = b"".join(entries_of(page, PAGE.size))
     assert whole.startswith(b"\x0a\x00" + kvs)
 

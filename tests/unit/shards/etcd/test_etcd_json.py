@@ -9,16 +9,15 @@ import h11
 import pytest
 
 from quorate.shards.etcd.json_messages import read_messages, to_json
-from quorate.shards.etcd.messages import SCHEMAS
+from quorate.shards.etcd.messages import CLASSES, Malformed, decode, encode
 from quorate.shards.etcd.plain_http import BODY_BYTES_MAX, PlainHttp
-from quorate.shards.etcd.protobuf import Malformed, decode, encode
 
 POST = b"POST /v3/kv/range HTTP/1.1\r\nhost: x\r\nauthorization: me\r\ncontent-length: 2\r\n\r\n{}"
 GET = b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n"
 
 
 def test_requests_may_name_fields_and_numbers_in_both_ways() -> None:
-    schema = SCHEMAS["RangeRequest"]
+    schema = "RangeRequest"
     whole = {
         "key": b"a", "range_end": b"\xff", "limit": 7, "revision": 1 << 62, "sort_order": 2, "keys_only": True
     }  # fmt: skip
@@ -32,25 +31,25 @@ def test_requests_may_name_fields_and_numbers_in_both_ways() -> None:
 
 
 def test_answers_leave_out_what_has_no_value_and_tell_large_numbers_as_texts() -> None:
-    schema = SCHEMAS["WatchResponse"]
+    schema = "WatchResponse"
     entry = {"key": b"k", "mod_revision": 1 << 60}
     sent = {"header": {"revision": 3}, "events": [{"kv": entry}, {"type": 1, "kv": entry}]}
     shown = {"key": "aw==", "mod_revision": str(1 << 60)}
-    assert to_json(schema, decode(schema, encode(schema, sent))) == {
+    assert to_json(schema, CLASSES[schema](**sent).SerializeToString()) == {
         "header": {"revision": "3"}, "events": [{"kv": shown}, {"type": "DELETE", "kv": shown}]
     }  # fmt: skip
 
 
 def test_base64_may_have_several_lines() -> None:
-    schema = SCHEMAS["PutRequest"]
+    schema = "PutRequest"
     body = json.dumps({"key": "YQ==\r\n", "value": encodebytes(bytes(100)).decode()}).encode()
     assert read_messages(schema, body) == [encode(schema, {"key": b"a", "value": bytes(100)})]
 
 
 def test_a_stream_may_have_several_requests() -> None:
-    schema = SCHEMAS["LeaseKeepAliveRequest"]
+    schema = "LeaseKeepAliveRequest"
     found = read_messages(schema, b' {"ID":"7"}\n{"ID":-8} ')
-    assert [decode(schema, one)["ID"] for one in found] == [7, -8]
+    assert [decode(schema, one).ID for one in found] == [7, -8]
 
 
 @pytest.mark.parametrize("body", [
@@ -59,7 +58,7 @@ def test_a_stream_may_have_several_requests() -> None:
 ])  # fmt: skip
 def test_other_requests_are_refused(body: bytes) -> None:
     with pytest.raises(Malformed):
-        read_messages(SCHEMAS["RangeRequest"], body)
+        read_messages("RangeRequest", body)
 
 
 def test_later_requests_wait_for_the_answer_to_the_first() -> None:
