@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-LEVEL: Final = 8
+LEVEL: Final = 9
 """The highest level that this release knows."""
 LEVEL_OF_ENTRIES: Final = 5
 """From this level on, entries carry it."""
@@ -24,6 +24,8 @@ LEVEL_OF_TRANSACTIONS: Final = 7
 LEVEL_OF_HOLDS: Final = 8
 """From this level on, a client keeps what it holds through moves of slots and until its promised time, and
 idle locks leave no rows."""
+LEVEL_OF_LARGE_KEY_SPACES: Final = 9
+"""From this level on, key spaces answer whole at any size, and their leases outlast a change of leaders."""
 
 
 class Levels:
