@@ -726,6 +726,9 @@ class Connection:
         """Sends the only message of a call, and ends it. Does nothing if the call is over, like all that
         follows."""
         size = len(message) + PREFIX_BYTES
+        if self._unsent and self._unsent + size > UNSENT_BYTES_MAX:
+            self.fail(call, Status.RESOURCE_EXHAUSTED, "the client leaves too many answers unread")
+            return
         if (
             call.has_begun or call.is_over or not call.has_ended or not self._encoder.is_ready
             or size > FRAME_BYTES_MAX or size > self._window or size > self._stream_window - call.used
@@ -779,10 +782,6 @@ class Connection:
 
     def _enqueue(self, call: Call, data: bytes) -> None:
         if call.is_over or call.status >= 0:
-            return
-        queued = self._ready + self._unsent
-        if queued and queued + len(data) > UNSENT_BYTES_MAX:
-            self.fail(call, Status.RESOURCE_EXHAUSTED, "the client leaves too many answers unread")
             return
         if not call.has_begun:
             call.has_begun = True

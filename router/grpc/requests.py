@@ -16,6 +16,8 @@ _OF_CONNECTIONS: Final = frozenset({
 _UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _DIGITS_MAX: Final = 8
 _GRPC: Final = b"application/grpc"
+PLAIN_PREFIX: Final = b"grpc-metadata-"
+"""What the names of metadata begin with in a plain request of HTTP."""
 
 
 class Malformed(Exception):
@@ -25,7 +27,10 @@ class Malformed(Exception):
 class Request:
     """The headers of a request. Calls with equal headers share it."""
 
-    __slots__ = ("body_bytes", "encoding", "headers", "is_grpc", "method", "path", "timeout_s")
+    __slots__ = (
+        "body_bytes", "encoding", "headers", "is_grpc", "method", "needs_leader", "path", "timeout_s",
+        "token",
+    )  # fmt: skip
 
     def __init__(self, headers: list[Field]) -> None:
         """Raises :class:`Malformed`."""
@@ -37,6 +42,9 @@ class Request:
             self.method == b"POST" and kind.startswith(_GRPC) and kind[len(_GRPC) :][:1] in (b"", b"+", b";")
         )
         """Whether this is a call of gRPC. Other requests are plain HTTP."""
+        metadata = read_metadata(headers, b"" if self.is_grpc else PLAIN_PREFIX)
+        self.token: Final = metadata[0]
+        self.needs_leader: Final = metadata[1]
         self.encoding: Final = self.get(b"grpc-encoding")
         self.timeout_s: Final = _timeout(self.get(b"grpc-timeout"))
         """How long the client waits for the answer; infinite if it does not say."""
@@ -52,6 +60,24 @@ class Request:
             if other == name:
                 return value
         return b""
+
+
+def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
+    """The token of a call, and whether the call needs a leader."""
+    token = authorization = b""
+    needs_leader = False
+    for name, value in headers:
+        if name == b"authorization":
+            authorization = authorization or value
+        elif name.startswith(prefix):
+            key = name[len(prefix) :]
+            if key == b"token":
+                token = token or value
+            elif key == b"authorization":
+                authorization = authorization or value
+            elif key == b"hasleader":
+                needs_leader = value == b"true"
+    return (token or authorization).decode("latin-1").removeprefix("Bearer "), needs_leader
 
 
 def _check(headers: list[Field]) -> bytes:

@@ -16,6 +16,8 @@ class Peer(NamedTuple):
     """The number of the client's connection. It is never used again while the node runs."""
     token: str
     """What the client has got for its name and password, and shows with each call; empty if nothing."""
+    needs_leader: bool = False
+    """Whether the call is to fail while the key space has no leader: the metadata ``hasleader``."""
 
 
 class Failure(Exception):

@@ -428,8 +428,9 @@ class Gateway:
             raise Failure(Status.UNAVAILABLE, STOPPED)
         return self._own.header((await self._own.state()).revision if tells_revision else 0)
 
-    def _plain(self, path: str) -> tuple[int, bytes] | None:
+    def _plain(self, target: str) -> tuple[int, bytes] | None:
         """What programs ask by plain HTTP."""
+        path = target.partition("?")[0]
         if path == "/version":
             return 200, f'{{"etcdserver":"{VERSION}","etcdcluster":"3.5.0"}}'.encode()
         if path == "/health":

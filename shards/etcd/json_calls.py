@@ -17,7 +17,7 @@ from quorate.shards.etcd.calls import Failure, Peer, failure_in
 from quorate.shards.etcd.json_messages import read_messages, to_json
 from quorate.shards.etcd.link import FAILED, Link
 from quorate.shards.etcd.messages import Malformed
-from quorate.shards.etcd.methods import Streaming, Unary
+from quorate.shards.etcd.methods import Drain, Streaming, Unary
 from quorate.shards.etcd.plain_http import PlainCall, PlainHttp
 from quorate.shards.etcd.refusals import STOPPED
 from quorate.shards.etcd.unserved import UNSERVED
@@ -86,12 +86,13 @@ class _JsonExchange:
     def __init__(
         self, link: Link, plain: PlainHttp, call: PlainCall, method: _Method, received: list[bytes]
     ) -> None:
-        self.peer: Final[Peer] = link.peer_with(call.token)
+        self.peer: Final[Peer] = link.peer_with(call.token, call.needs_leader)
         self._link: Final = link
         self._plain: Final = plain
-        self._call: Final = call
         self._method: Final = method
         self._received: Final = deque(received)
+        self._drain: Final = Drain()
+        call.drained = self._drain.wake
         self.has_begun = False
 
     async def receive(self) -> bytes | None:
@@ -112,10 +113,7 @@ class _JsonExchange:
         return self._link.wire.queued_bytes
 
     async def drained(self) -> None:
-        while self.unsent_bytes:
-            event = trio.Event()
-            self._call.drained = event.set
-            await event.wait()
+        await self._drain.wait(self)
 
 
 class JsonCalls:
@@ -148,7 +146,8 @@ class JsonCalls:
             return
         answered: list[tuple[int, bytes]] = []
         with Contained(_name(call), partial(answered.append, _error(Failure(Status.INTERNAL, FAILED)))):
-            answered.append(await self._answer(link.peer_with(call.token), method, messages))
+            peer = link.peer_with(call.token, call.needs_leader)
+            answered.append(await self._answer(peer, method, messages))
         link.send_plain(plain.answer(*answered[0]))
 
     async def _answer(self, peer: Peer, method: _Method, messages: list[bytes]) -> tuple[int, bytes]:

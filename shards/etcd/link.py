@@ -12,7 +12,7 @@ from quorate.router.grpc.connection import Broken, Call, Connection, NotHttp2
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.plain_http import TYPE, Http, PlainCall, PlainHttp, answer_plain
+from quorate.shards.etcd.plain_http import Http, PlainCall, PlainHttp, answer_plain, type_of
 from quorate.shards.process.faults import ends_node, faults
 
 if TYPE_CHECKING:
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 UNREAD_BYTES_MAX: Final = 1 << 20
 """If a client leaves more answers than this unread, the node stops reading its requests."""
 FAILED: Final = "the node could not answer this call; its log says why"
-_TOKEN: Final = b"token"
 
 
 class Tasks(Protocol):
@@ -61,7 +60,7 @@ class Link:
         """``direct`` has the methods that need no task."""
         self.wire: Final = wire
         self.connection: Final = Connection()
-        self._peer = Peer(caller, number, "")
+        self._peer = Peer(caller, number, "", False)
         """Who has made the last call."""
         self._direct: Final = direct
         self._http: Final = http
@@ -95,12 +94,13 @@ class Link:
 
     def peer(self, call: Call) -> Peer:
         """Who has made a call."""
-        return self.peer_with(call.request.get(_TOKEN).decode("latin-1"))
+        return self.peer_with(call.request.token, call.request.needs_leader)
 
-    def peer_with(self, token: str) -> Peer:
-        """Who makes a call with a token."""
-        if token != self._peer.token:
-            self._peer = self._peer._replace(token=token)
+    def peer_with(self, token: str, needs_leader: bool) -> Peer:
+        """Who makes a call with this metadata."""
+        last = self._peer
+        if token != last.token or needs_leader != last.needs_leader:
+            self._peer = Peer(last.caller, last.connection, token, needs_leader)
         return self._peer
 
     # --- What comes in --------------------------------------------------------------------------------------
@@ -150,7 +150,7 @@ class Link:
         else:
             method, path = call.request.method.decode("latin-1"), call.path.decode("latin-1")
             status, body = answer_plain(self._http, method, path)
-            self.connection.reply(call, status, TYPE.encode(), b"" if method == "HEAD" else body)
+            self.connection.reply(call, status, type_of(body).encode(), b"" if method == "HEAD" else body)
 
     def _take_plain(self, plain: PlainHttp, data: bytes) -> bool:
         former = plain.call

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Protocol
+from typing import Final, Protocol
+
+import trio
 
 from quorate.shards.etcd.calls import Peer
 
@@ -22,14 +24,35 @@ class Exchange(Protocol):
         """Returns the client's next message; None: it sends no more."""
 
     def send(self, message: bytes) -> None:
-        """Sends a message; never waits. If too much waits for the client already, the call ends."""
+        """Sends a message; never waits, and never ends the call. Senders pace themselves by :meth:`drained`.
+        """
 
     @property
     def unsent_bytes(self) -> int:
         """How much the client does not take yet."""
 
     async def drained(self) -> None:
-        """Waits until the client has taken everything. Call this before sending more than a little."""
+        """Waits until the client has taken everything. Call this before sending more than a little. Any
+        number of tasks may wait: they go on one at a time, in the order in which they came."""
+
+
+class Drain:
+    """Where the senders of one call wait for its client."""
+
+    def __init__(self) -> None:
+        self._turn: Final = trio.Lock()
+        self._first: Final = trio.lowlevel.ParkingLot()
+
+    async def wait(self, exchange: Exchange) -> None:
+        """See :meth:`Exchange.drained`."""
+        if exchange.unsent_bytes or self._turn.locked():
+            async with self._turn:
+                if exchange.unsent_bytes:
+                    await self._first.park()
+
+    def wake(self) -> None:
+        """The client has taken everything."""
+        self._first.unpark()
 
 
 Streaming = Callable[[Exchange], Awaitable[None]]

@@ -8,12 +8,15 @@ from typing import Final
 
 import h11
 
+from quorate.router.grpc.requests import PLAIN_PREFIX, read_metadata
+
 HEAD_BYTES_MAX: Final = 16 * 1024
 BODY_BYTES_MAX: Final = 3 << 20
 """A request of 1.5 MiB is a third longer as JSON."""
 
 Http = Callable[[str], tuple[int, bytes] | None]
-"""Answers a GET request for a path with a status and JSON; None: there is no such page."""
+"""Answers a GET request for a path, with its query, by a status and a body: an object of JSON, or else plain
+text. None: there is no such page."""
 TYPE: Final = "application/json"
 
 
@@ -21,18 +24,24 @@ def answer_plain(http: Http | None, method: str, path: str) -> tuple[int, bytes]
     """Returns the status and the body of an answer."""
     if method != "GET":
         return 405, b'{"error":"only GET is served"}'
-    found = None if http is None else http(path.partition("?")[0])
+    found = None if http is None else http(path)
     return (404, b'{"error":"not found"}') if found is None else found
+
+
+def type_of(body: bytes) -> str:
+    """The content type of a page."""
+    return TYPE if body[:1] in (b"{", b"") else "text/plain; charset=utf-8"
 
 
 class PlainCall:
     """A POST request, which a task answers."""
 
-    def __init__(self, path: str, body: bytes, token: str) -> None:
+    def __init__(self, path: str, body: bytes, token: str, needs_leader: bool) -> None:
         self.path: Final = path
         self.body: Final = body
         self.token: Final = token
         """What the client shows as its authorization; empty if nothing."""
+        self.needs_leader: Final = needs_leader
         self.cancel: Callable[[], object] | None = None
         """Ends the task."""
         self.leave: Callable[[], object] | None = None
@@ -95,8 +104,8 @@ class PlainHttp:
         if isinstance(event, h11.EndOfMessage) and self._request is not None:
             method, path = self._request.method.decode(), self._request.target.decode("latin-1")
             if method == "POST":
-                token = dict(self._request.headers).get(b"authorization", b"").decode("latin-1")
-                self.call = PlainCall(path, b"".join(self._body), token)
+                token, needs_leader = read_metadata(list(self._request.headers), PLAIN_PREFIX)
+                self.call = PlainCall(path, b"".join(self._body), token, needs_leader)
                 self._body = []
             else:
                 self._answer(sent, *answer_plain(self._pages, method, path))
@@ -112,7 +121,7 @@ class PlainHttp:
             self._request = None
 
     def _answer(self, sent: list[bytes], status: int, body: bytes) -> None:
-        headers = [("content-type", TYPE), ("content-length", str(len(body)))]
+        headers = [("content-type", type_of(body)), ("content-length", str(len(body)))]
         response = h11.Response(status_code=status, headers=headers)
         if self._request is not None and self._request.method == b"HEAD":
             body = b""  # The answer to HEAD has only headers.

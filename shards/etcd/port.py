@@ -26,7 +26,7 @@ from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.calls import failure_in
 from quorate.shards.etcd.json_calls import JsonCalls
 from quorate.shards.etcd.link import FAILED, Direct, Link
-from quorate.shards.etcd.methods import Streaming, Unary
+from quorate.shards.etcd.methods import Drain, Streaming, Unary
 from quorate.shards.etcd.plain_http import Http, PlainCall, PlainHttp
 from quorate.shards.etcd.refusals import STOPPED
 from quorate.shards.process.accepting import accept_all
@@ -61,28 +61,25 @@ class GrpcExchange:
         self._link: Final = link
         self._received: Final[deque[bytes]] = deque()
         self._has_ended = False
-        self._more = trio.Event()
-        self._drained = trio.Event()
-        call.take = self.take
+        self._more: Final = trio.lowlevel.ParkingLot()
+        self._drain: Final = Drain()
+        call.take, call.drained = self.take, self._drain.wake
 
     async def receive(self) -> bytes | None:
         """Returns the client's next message; None: it sends no more."""
         while not self._received:
             if self._has_ended:
                 return None
-            self._more = trio.Event()
-            await self._more.wait()
+            await self._more.park()
         message = self._received.popleft()
         self._link.connection.taken(self.call, message)
         self._link.flush()
         return message
 
     def send(self, message: bytes) -> None:
-        """Sends a message; never waits. If too much waits for the client already, the call ends."""
+        """Sends a message; never waits."""
         self._link.connection.send(self.call, message)
         self._link.flush()
-        if self.call.status >= 0 and self.call.cancel is not None:
-            self.call.cancel()
 
     @property
     def unsent_bytes(self) -> int:
@@ -91,17 +88,14 @@ class GrpcExchange:
 
     async def drained(self) -> None:
         """Waits until the client has taken everything. Call this before sending more than a little."""
-        while self.call.unsent_bytes:
-            self._drained = trio.Event()
-            self.call.drained = self._drained.set
-            await self._drained.wait()
+        await self._drain.wait(self)
 
     def take(self, message: bytes | None, is_end: bool) -> None:
         """Takes what the client has sent."""
         if message is not None:
             self._received.append(message)
         self._has_ended = self._has_ended or is_end
-        self._more.set()
+        self._more.unpark_all()
 
 
 class _Client:

@@ -89,13 +89,17 @@ class Service:
                 self.sent += 10_000
                 await exchange.drained()
 
-    async def flood(self, exchange: Exchange) -> None:
-        """The same without regard for the client."""
-        with self.counted():
-            while True:
-                exchange.send(bytes(1 << 20))
-                self.sent += 1 << 20
-                await trio.lowlevel.checkpoint()
+    async def crowd(self, exchange: Exchange) -> None:
+        """Has ten tasks send three messages each, which are larger than the client's window."""
+
+        async def send(number: int) -> None:
+            for _ in range(3):
+                await exchange.drained()
+                exchange.send(bytes([number]) * 70_000)
+
+        async with trio.open_nursery() as nursery:
+            for number in range(10):
+                nursery.start_soon(send, number)
 
 
 def direct(link: Link, call: Call, message: bytes) -> None:
@@ -115,7 +119,7 @@ def direct(link: Link, call: Call, message: bytes) -> None:
 
 
 def page(path: str) -> tuple[int, bytes] | None:
-    return (200, b'{"etcdserver":"3"}') if path == "/version" else None
+    return (200, b'{"etcdserver":"3"}') if path in ("/version", "/version?x=1") else None
 
 
 class Dialed:
@@ -185,7 +189,7 @@ async def serving(*, polled: bool = False, **settings: Any) -> AsyncIterator[Sta
     poller = SystemPoller() if polled else None
     port = Port(
         {b"/test/echo": service.echo, b"/test/wait": service.wait},
-        {b"/test/chat": service.chat, b"/test/pour": service.pour, b"/test/flood": service.flood},
+        {b"/test/chat": service.chat, b"/test/pour": service.pour, b"/test/crowd": service.crowd},
         {b"/test/direct": direct}, page, poller=poller, **settings,
     )  # fmt: skip
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
@@ -284,6 +288,16 @@ async def test_the_service_knows_who_calls() -> None:
         assert peers[0].connection == peers[2].connection != peers[3].connection
 
 
+async def test_the_service_knows_the_metadata_of_a_call() -> None:
+    async with serving() as stage:
+        dialed = await stage.dial()
+        await dialed.call("echo", b"", authorization="second", hasleader="true")
+        await dialed.call("echo", b"", authorization="second", token="first")
+        await dialed.call("echo", b"", authorization="Bearer third", hasleader="false")
+        found = [(peer.token, peer.needs_leader) for peer in stage.service.peers]
+        assert found == [("second", True), ("first", False), ("third", False)]
+
+
 @pytest.mark.parametrize("polled", [False, True])
 async def test_a_client_that_does_not_read_fills_no_memory(polled: bool) -> None:
     """It neither reads its socket nor grants more than the protocol's default."""
@@ -305,19 +319,13 @@ async def test_a_client_that_does_not_read_fills_no_memory(polled: bool) -> None
         await dialed.until(lambda: len(reply.messages) * 10_000 > sent + 1_000_000)
 
 
-async def test_a_service_without_regard_for_the_client_loses_the_call() -> None:
+async def test_all_senders_of_a_stream_take_turns() -> None:
     async with serving() as stage:
-        dialed = await stage.dial(GrpcClient(reads=False))
-        stream = dialed.client.call("/test/flood", b"")
-        await dialed.send()
-        await stage.service.until_running(1)
-        await stage.service.until_running(0)
-        assert stage.service.sent <= 70 << 20
-        reply = dialed.client.replies[stream]
-        dialed.client.http.increment_flow_control_window(1 << 27)
-        dialed.client.http.increment_flow_control_window(1 << 27, stream)
-        await dialed.until(lambda: reply.has_ended)
-        assert reply.status == Status.RESOURCE_EXHAUSTED
+        dialed = await stage.dial()
+        reply = await dialed.call("crowd", b"")
+        senders = [message[0] for message in reply.messages]
+        assert (sorted(senders), reply.status) == (sorted([*range(10)] * 3), 0)
+        assert set(senders[:12]) == set(range(10))
 
 
 async def test_a_client_that_reads_nothing_for_long_is_disconnected() -> None:
