@@ -10,12 +10,23 @@ from typing import Annotated, Final
 from quorate.ops import logs
 from quorate.ops.arguments import Directory, Flag, HostPort, Whole
 from quorate.ops.exits import Failure, UsageError
-from quorate.ops.nodes.config import GROUPS_DEFAULT, GROUPS_MAX, Leaders, Options, merge, settings
+from quorate.ops.nodes.config import (
+    GROUPS_DEFAULT,
+    GROUPS_MAX,
+    Leaders,
+    Options,
+    as_flags,
+    etcd_settings,
+    merge,
+    settings,
+)
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.program import Parameter
 
 PORT: Final = 7400
 DEV_NODES_MAX: Final = 9
+Duration = Annotated[str, Parameter(metavar="DURATION")]
+Version = Annotated[str, Parameter(metavar="1.2|1.3")]
 
 
 async def serve(
@@ -25,6 +36,9 @@ async def serve(
     etcd: Annotated[
         Sequence[str] | None, Parameter(metavar="HOST:PORT[/NAMESPACE]", read=str, repeats=True)
     ] = None,
+    etcd_max_txn_ops: Whole | None = None, etcd_progress_interval: Duration | None = None,
+    etcd_tls_min_version: Version | None = None, etcd_compact_after: Duration | None = None,
+    etcd_compact_revisions: Whole | None = None,
     advertise: HostPort | None = None,
     cluster: Annotated[str | None, Parameter(metavar="LIST")] = None,
     join: Annotated[str | None, Parameter(metavar="HOST:PEERPORT,…")] = None, spare: Flag | None = None,
@@ -66,6 +80,17 @@ async def serve(
         Kubernetes. It is never encrypted. Default: none.
     etcd
         Address for clients of etcd, which see the key space of the namespace. May be repeated. Default: none.
+    etcd_max_txn_ops
+        The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128.
+    etcd_progress_interval
+        Time between progress notices to idle watches of etcd's clients that ask for them. Default: 10m.
+    etcd_tls_min_version
+        The lowest version of TLS for clients of etcd. Default: 1.3.
+    etcd_compact_after
+        Compact the revisions of etcd's key spaces that have been out of date for so long, as in 1h. Give it
+        to all nodes. Default: only clients compact.
+    etcd_compact_revisions
+        Instead: keep so many revisions before the latest, and compact the others.
     advertise
         Address that clients connect to. Default: the address of --listen; if that is 0.0.0.0 or [::], the
         host of --peer or this computer's own address.
@@ -127,6 +152,9 @@ async def serve(
     flags = Options(
         name=name, data=data, listen=listen, peer=peer, admin=admin, health=health, advertise=advertise,
         etcd=None if etcd is None else list(etcd),
+        etcd_max_txn_ops=etcd_max_txn_ops, etcd_progress_interval=etcd_progress_interval,
+        etcd_tls_min_version=etcd_tls_min_version, etcd_compact_after=etcd_compact_after,
+        etcd_compact_revisions=etcd_compact_revisions,
         cluster=cluster, join=join, spare=spare, label=None if label is None else list(label),
         machine=None if machine is None else list(machine), groups=groups,
         replicas=replicas, leaders=leaders, allow_plaintext=allow_plaintext, slow_ms=slow_ms,
@@ -154,6 +182,9 @@ async def dev(
     replicas: Whole | None = None, leaders: Leaders = "together", no_restart: Flag = False,
     machine: Annotated[Sequence[str] | None, Parameter(metavar="MODULE", read=str, repeats=True)] = None,
     tls: Flag = False, tracing: Flag = False, etcd: Annotated[Whole | None, Parameter(metavar="PORT")] = None,
+    etcd_max_txn_ops: Whole | None = None, etcd_progress_interval: Duration | None = None,
+    etcd_tls_min_version: Version | None = None, etcd_compact_after: Duration | None = None,
+    etcd_compact_revisions: Whole | None = None,
     log_level: logs.Level = "error",
 ) -> int:  # fmt: skip
     """Run a cluster on this computer until interrupted, each node in its own process.
@@ -186,6 +217,16 @@ async def dev(
         say where.
     etcd
         Serve clients of etcd, too: at this port of the first node, and the next ports of the others.
+    etcd_max_txn_ops
+        The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128.
+    etcd_progress_interval
+        Time between progress notices to idle watches of etcd's clients that ask for them. Default: 10m.
+    etcd_tls_min_version
+        The lowest version of TLS for clients of etcd. Default: 1.3.
+    etcd_compact_after
+        Compact the revisions of etcd's key spaces that have been out of date for so long, as in 1h.
+    etcd_compact_revisions
+        Instead: keep so many revisions before the latest, and compact the others.
     log_level
         Lowest level that the nodes log to standard error.
     """
@@ -194,6 +235,15 @@ async def dev(
             raise UsageError(f"--{flag} {value}: expected a number from 1 to {most}")
     if replicas is not None and not 1 <= replicas <= nodes:
         raise UsageError(f"--replicas {replicas}: expected a number from 1 to {nodes}, the number of nodes")
+    for_etcd = Options(
+        etcd_max_txn_ops=etcd_max_txn_ops, etcd_progress_interval=etcd_progress_interval,
+        etcd_tls_min_version=etcd_tls_min_version, etcd_compact_after=etcd_compact_after,
+        etcd_compact_revisions=etcd_compact_revisions,
+    )  # fmt: skip
+    try:
+        etcd_settings(for_etcd)
+    except Failure as error:
+        raise UsageError(str(error)) from None
     logs.configure(log_level)
     from quorate.ops.nodes.dev import DevOptions, run
 
@@ -201,6 +251,6 @@ async def dev(
     return await run(
         DevOptions(
             nodes, port, data, groups, replicas, leaders, not no_restart, log_level, modules, tls, tracing,
-            etcd,
+            etcd, as_flags(for_etcd),
         )
     )

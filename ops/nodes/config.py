@@ -5,11 +5,12 @@ Every mistake raises a :class:`~quorate.ops.exits.Failure` that names the option
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Literal, NamedTuple
+from typing import Final, Literal, NamedTuple, get_args
 
 import msgspec
 
@@ -17,6 +18,7 @@ from quorate.ops.backups.plan import Plan, parse_plan
 from quorate.ops.exits import Failure
 from quorate.ops.logs import Level
 from quorate.ops.nodes.own_address import own_address
+from quorate.ops.values import parse_seconds
 from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.ids import SLOTS
@@ -25,6 +27,7 @@ from quorate.router.certificates import Tls
 from quorate.shards.peers.founding import NODES_MAX
 from quorate.shards.peers.membership import LABELS_MAX
 from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.process.config import EtcdSettings, TlsVersion
 from quorate.shards.process.logs import log
 
 Leaders = Literal["spread", "together"]
@@ -36,6 +39,7 @@ REPLICAS_DEFAULT: Final = 3
 SLOW_MS: Final = EngineSettings().slow_ms
 CACHE_MIB_DEFAULT: Final = 96
 CACHE_MIB_MAX: Final = 1 << 20
+DURATION_MIN_S: Final = 0.1
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 
 
@@ -71,6 +75,11 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     admin: str | None = None
     health: str | None = None
     etcd: str | list[str] | None = None
+    etcd_max_txn_ops: int | None = None
+    etcd_progress_interval: str | float | None = None
+    etcd_tls_min_version: str | float | None = None
+    etcd_compact_after: str | float | None = None
+    etcd_compact_revisions: int | None = None
     advertise: str | None = None
     cluster: str | dict[str, str] | None = None
     join: str | None = None
@@ -143,6 +152,7 @@ class Settings:
     """With TLS: whether clients may show a token instead of a certificate."""
     cache_mib: int = CACHE_MIB_DEFAULT
     """Memory for the caches of all groups and of the store together."""
+    etcd_settings: EtcdSettings = field(default_factory=EtcdSettings)
 
 
 def merge(flags: Options, file: Options | None) -> Options:
@@ -151,6 +161,12 @@ def merge(flags: Options, file: Options | None) -> Options:
         return flags
     given = {name: value for name, value in msgspec.structs.asdict(flags).items() if value is not None}
     return msgspec.structs.replace(file, **given)
+
+
+def as_flags(options: Options) -> tuple[str, ...]:
+    """The words of a command line for options that each have one value."""
+    values = ((one.encode_name, getattr(options, one.name)) for one in msgspec.structs.fields(options))
+    return tuple(word for name, value in values if value is not None for word in (f"--{name}", str(value)))
 
 
 def settings(options: Options) -> Settings:
@@ -206,8 +222,25 @@ def settings(options: Options) -> Settings:
         _at_least_one(options.clients_per_user, "clients-per-user"),
         None if options.audit is None else Path(options.audit).expanduser(), bool(options.tracing),
         bool(options.allow_token_only),
-        _within(options.cache_mib, CACHE_MIB_DEFAULT, CACHE_MIB_MAX, "cache-mib"),
+        _within(options.cache_mib, CACHE_MIB_DEFAULT, CACHE_MIB_MAX, "cache-mib"), etcd_settings(options),
     )
+
+
+def etcd_settings(options: Options) -> EtcdSettings:
+    """Checks the options for clients of etcd, and adds defaults. Raises Failure."""
+    usual = EtcdSettings()
+    version = usual.tls_min_version if options.etcd_tls_min_version is None else options.etcd_tls_min_version
+    known = [one for one in get_args(TlsVersion) if one == str(version).upper().removeprefix("TLS")]
+    if not known:
+        raise Failure(f"--etcd-tls-min-version {version}: expected 1.2 or 1.3")
+    if options.etcd_compact_after is not None and options.etcd_compact_revisions is not None:
+        raise Failure("--etcd-compact-after compacts by age, and --etcd-compact-revisions by number: use one")
+    return EtcdSettings(
+        _at_least_one(options.etcd_max_txn_ops, "etcd-max-txn-ops") or usual.max_txn_ops,
+        _seconds(options.etcd_progress_interval, "etcd-progress-interval") or usual.progress_interval_s,
+        known[0], _seconds(options.etcd_compact_after, "etcd-compact-after"),
+        _at_least_one(options.etcd_compact_revisions, "etcd-compact-revisions"),
+    )  # fmt: skip
 
 
 def data_directory(text: str, base: Path) -> Path:
@@ -319,6 +352,19 @@ def _at_least_one(value: int | None, flag: str) -> int | None:
     if value is not None and value < 1:
         raise Failure(f"--{flag} {value}: expected a number from 1 on; leave it out for the default")
     return value
+
+
+def _seconds(given: str | float | None, flag: str) -> float | None:
+    """A duration, or a number of seconds. Raises Failure."""
+    if given is None:
+        return None
+    try:
+        seconds = parse_seconds(given) if isinstance(given, str) else given
+    except ValueError as error:
+        raise Failure(f"--{flag}: {error}") from None
+    if not DURATION_MIN_S <= seconds < math.inf:
+        raise Failure(f"--{flag} {given}: expected a duration of at least 100ms, such as 5s, 10m or 2h")
+    return float(seconds)
 
 
 def _members(given: str | None) -> tuple[Address, ...]:

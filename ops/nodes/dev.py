@@ -79,6 +79,8 @@ class DevOptions:
     tracing: bool = False
     etcd: int | None = None
     """The first node's port for clients of etcd; None: there is none."""
+    etcd_flags: tuple[str, ...] = ()
+    """More flags of ``quorate serve`` about clients of etcd."""
 
 
 def place(options: DevOptions, directory: Path, number: int, *, joined: bool = False) -> DevNode:
@@ -122,6 +124,7 @@ def _serve(node: DevNode, options: DevOptions) -> list[str]:
         "serve", "--name", node.name, "--data", str(node.directory), "--listen", f"{HOST}:{node.client_port}",
         "--peer", f"{HOST}:{node.peer_port}", *(_tls_flags(node) if options.tls else ()),
         *(() if options.etcd is None else ("--etcd", f"{HOST}:{etcd_port(node, options.etcd)}")),
+        *options.etcd_flags,
     ]  # fmt: skip
 
 

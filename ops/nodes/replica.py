@@ -19,7 +19,7 @@ from quorate.primitives.blocks import for_any_task
 from quorate.router.certificates import Tls
 from quorate.router.client.client import Client
 from quorate.shards.node.embedding import LocalNode, local_client, local_node
-from quorate.shards.process.config import NodeConfig
+from quorate.shards.process.config import NodeConfig, TlsVersion
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,6 +53,17 @@ class ReplicaConfig:
     """Address of an HTTP port with health checks only, which is never encrypted. Default: none."""
     etcd: str | Sequence[str] = ()
     """Addresses for clients of etcd, ``HOST:PORT`` or ``HOST:PORT/NAMESPACE``. Default: none."""
+    etcd_max_txn_ops: int | None = None
+    """The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128."""
+    etcd_progress_interval: float | None = None
+    """Seconds between progress notices to idle watches of etcd's clients that ask for them. Default: 600."""
+    etcd_tls_min_version: TlsVersion | None = None
+    """The lowest version of TLS for clients of etcd: ``"1.2"``, or ``"1.3"`` (default)."""
+    etcd_compact_after: float | None = None
+    """Compact the revisions of etcd's key spaces that have been out of date for so many seconds. Default:
+    never. The same for every node."""
+    etcd_compact_revisions: int | None = None
+    """Instead: keep so many revisions before the latest, and compact the others."""
     advertise: str | None = None
     """Address that clients connect to. Default: ``listen``."""
     groups: int | None = None
@@ -192,6 +203,9 @@ def _options(config: ReplicaConfig) -> Options:
         name=config.name, data=os.fspath(config.data), listen=config.listen, peer=config.peer,
         admin=config.admin, health=config.health, advertise=config.advertise,
         etcd=config.etcd if isinstance(config.etcd, str) else list(config.etcd),
+        etcd_max_txn_ops=config.etcd_max_txn_ops, etcd_progress_interval=config.etcd_progress_interval,
+        etcd_tls_min_version=config.etcd_tls_min_version, etcd_compact_after=config.etcd_compact_after,
+        etcd_compact_revisions=config.etcd_compact_revisions,
         cluster=dict(cluster) if isinstance(cluster, Mapping) else cluster,
         join=config.join, spare=config.spare,
         label=None if config.labels is None else [f"{name}={value}" for name, value in config.labels.items()],

@@ -36,7 +36,7 @@ def node_config(settings: Settings) -> NodeConfig:
         replicas=settings.replicas, together=settings.leaders == "together", tls=settings.tls,
         allows_plaintext=settings.allows_plaintext, clients_per_address=settings.clients_per_address,
         clients_per_user=settings.clients_per_user, audit=settings.audit, tracing=settings.tracing,
-        accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth,
+        accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth, etcd_settings=settings.etcd_settings,
         engine=EngineSettings(
             slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth
         ),

@@ -48,6 +48,7 @@ from quorate.shards.etcd.unserved import UNSERVED, Unserved
 from quorate.shards.etcd.watches import WatchStream, serve_watches
 from quorate.shards.monitoring.measured import MeasuredNode
 from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.process.config import EtcdSettings
 from quorate.shards.process.connection_limits import ClientLimits
 from quorate.shards.process.faults import Contained, keep_running
 from quorate.shards.process.logs import log
@@ -100,7 +101,7 @@ class Gateway:
     def __init__(
         self, node: MeasuredNode, address: str, namespace: str, connect: Callable[[Caller], ByteLink],
         authenticator: Authenticator, random: Random, poller: Poller, credentials: Credentials | None,
-        soon: Soon, audit: Audit, limits: ClientLimits,
+        soon: Soon, audit: Audit, limits: ClientLimits, settings: EtcdSettings,
     ) -> None:  # fmt: skip
         """``connect`` opens a connection to the node inside this process, for a caller. The node has
         ``address`` for its own clients. ``soon`` is that of the node's ``Waker``."""
@@ -112,6 +113,7 @@ class Gateway:
         self._random: Final = random
         self._soon: Final = soon
         self._audit: Final = audit
+        self._settings: Final = settings
         self._rights: Final = Rights(authenticator, namespace)
         self._cluster: Final = Cluster(node, namespace, is_secured=credentials is not None)
         self._sessions: Final[dict[Caller, _Session]] = {}

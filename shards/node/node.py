@@ -390,7 +390,7 @@ def _gateways(
     return [
         Gateway(
             node, address_text(config.advertise), namespace, clients.connect, authenticator, random, poller,
-            credentials, soon, audit, limits,
+            credentials, soon, audit, limits, config.etcd_settings,
         )
         for _, namespace in config.etcd
     ]  # fmt: skip

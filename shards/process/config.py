@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 from quorate.primitives.errors import MachineMissing, QuorateError
 from quorate.router.certificates import CertificateError, Credentials, Tls
@@ -15,6 +15,7 @@ from quorate.shards.process.certificate import NodeCertificateCheck
 
 Address = tuple[str, int]
 """Host name or IP address, and port."""
+TlsVersion = Literal["1.2", "1.3"]
 SALT_VARIABLE: Final = "QUORATE_SALT"
 """The environment variable with the salt of a new cluster, so that tests can repeat where names lie."""
 
@@ -51,6 +52,22 @@ def reason_to_stop(error: BaseException) -> StartError | NodeFailed | None:
 
 
 @dataclass(frozen=True, slots=True)
+class EtcdSettings:
+    """How a node serves clients of etcd, at all its addresses for them."""
+
+    max_txn_ops: int = 128
+    """The most checks of a transaction, and the most steps in each of its branches."""
+    progress_interval_s: float = 600.0
+    """How often an idle watch that asks for progress notices gets one."""
+    tls_min_version: TlsVersion = "1.3"
+    """The lowest version of TLS that these ports accept."""
+    compact_after_s: float | None = None
+    """Revisions are compacted when they have been out of date for so long. None: not by age."""
+    compact_revisions: int | None = None
+    """Revisions are compacted when so many have followed. None: not by number."""
+
+
+@dataclass(frozen=True, slots=True)
 class NodeConfig:
     """A node's configuration. The caller has checked it."""
 
@@ -72,6 +89,7 @@ class NodeConfig:
     """Address of the HTTP port for operators. None: there is no such port."""
     etcd: tuple[tuple[Address, str], ...] = ()
     """Addresses for clients of etcd, each with the namespace whose key space it serves."""
+    etcd_settings: EtcdSettings = EtcdSettings()
     health: Address | None = None
     """Address of an HTTP port with health checks only, never encrypted. None: there is no such port."""
     spare: bool = False
