@@ -16,6 +16,8 @@ from quorate.router.x509 import Certificate
 
 ENVIRONMENT: Final = {"ca": "QUORATE_TLS_CA", "cert": "QUORATE_TLS_CERT", "key": "QUORATE_TLS_KEY"}
 """The environment variables with the default files of a client."""
+_CIPHERS_OF_1_2: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
+"""Those with forward secrecy and authenticated encryption, as HTTP/2 demands."""
 
 Stamp = tuple[tuple[int, int, int], ...]
 """Inode, time of change and size of each file; zeros for one that cannot be found. A pipe or a device has its
@@ -60,16 +62,19 @@ class Credentials:
     def __init__(
         self, files: Tls, *, allows_plaintext: bool = False, accepts_tokens: bool = False,
         protocols: Sequence[str] = (), check: Callable[[Tls], None] | None = None,
+        etcd_accepts_tls_1_2: bool = False,
     ) -> None:  # fmt: skip
         """``allows_plaintext``: whether to connect without TLS to a node that does not use it yet.
         ``accepts_tokens``: whether ``accepting_clients`` lets in programs without a certificate.
         ``protocols``: what they may choose to speak, by the names of ALPN. ``check`` may refuse files by
-        :class:`CertificateError`, which this raises as well."""
+        :class:`CertificateError`, which this raises as well. ``etcd_accepts_tls_1_2``: whether
+        ``accepting_etcd`` does; all others need TLS 1.3."""
         self._check: Final = check
         self.files: Final = files
         self.allows_plaintext: Final = allows_plaintext
         self._accepts_tokens: Final = accepts_tokens
         self._protocols: Final = tuple(protocols)
+        self._etcd_accepts_tls_1_2: Final = etcd_accepts_tls_1_2
         self._stamp: Stamp = _stamp(files)
         """Of the files that are in use."""
         self._faulty: Stamp = ()
@@ -77,9 +82,9 @@ class Credentials:
         self._is_told = False
         """Whether the caller knows that they cannot be used."""
         self._revoked: Revoked = frozenset()
-        self.dialling, self.accepting, self.accepting_clients = self._load()
-        """For connections to nodes, for those to this node, and for those of clients that may show a token
-        instead of a certificate."""
+        self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = self._load()
+        """For connections to nodes, for those to this node, for those of clients that may show a token
+        instead of a certificate, and for those of etcd's clients."""
 
     def refresh(self) -> bool:
         """Reads the files again if they have changed, and returns whether new ones are in use. If they cannot
@@ -100,23 +105,30 @@ class Credentials:
                 raise
             return False
         self._stamp, self._faulty, self._is_told = stamp, (), False
-        self.dialling, self.accepting, self.accepting_clients = contexts
+        self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = contexts
         return True
 
-    def _load(self) -> tuple[ssl.SSLContext, ssl.SSLContext, ssl.SSLContext]:
+    def _load(self) -> tuple[ssl.SSLContext, ssl.SSLContext, ssl.SSLContext, ssl.SSLContext]:
         dialling, accepting = _context(self.files, is_server=False), _context(self.files, is_server=True)
-        accepting_clients = accepting
-        if self._accepts_tokens or self._protocols:
-            accepting_clients = _context(self.files, is_server=True)
-            if self._accepts_tokens:
-                # A certificate that is shown is checked all the same.
-                accepting_clients.verify_mode = ssl.CERT_OPTIONAL
-            if self._protocols:
-                accepting_clients.set_alpn_protocols(self._protocols)
+        for_clients = self._for_clients() if self._accepts_tokens or self._protocols else accepting
+        for_etcd = for_clients
+        if self._etcd_accepts_tls_1_2:
+            for_etcd = self._for_clients()
+            for_etcd.minimum_version = ssl.TLSVersion.TLSv1_2
+            for_etcd.set_ciphers(_CIPHERS_OF_1_2)
+            for_etcd.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
         if self._check is not None:
             self._check(self.files)
         self._revoked = _load_revoked(self.files)
-        return dialling, accepting, accepting_clients
+        return dialling, accepting, for_clients, for_etcd
+
+    def _for_clients(self) -> ssl.SSLContext:
+        context = _context(self.files, is_server=True)
+        if self._accepts_tokens:
+            context.verify_mode = ssl.CERT_OPTIONAL  # A certificate that is shown is checked all the same.
+        if self._protocols:
+            context.set_alpn_protocols(self._protocols)
+        return context
 
     def is_revoked(self, certificate: Certificate) -> bool:
         """Whether the CA has revoked a certificate that TLS has accepted."""

@@ -55,12 +55,12 @@ class TlsTransfer:
 
 async def secure(
     stream: Any, transfer: Transfer, credentials: Credentials, host: str | None = None, *,
-    accepts_tokens: bool = False,
+    accepts_tokens: bool = False, is_for_etcd: bool = False,
 ) -> TlsTransfer:  # fmt: skip
     """Shakes hands with the other end of ``stream``; see :class:`TlsSession` for the arguments. Returns what
     a link needs to use it. Raises ``OSError``, with the reason in plain words as ``strerror``, and leaves the
     stream open. May be cancelled."""
-    session = TlsSession(credentials, host, accepts_tokens=accepts_tokens)
+    session = TlsSession(credentials, host, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd)
     descriptor = stream.socket.fileno()
     data = b""
     try:
@@ -100,15 +100,15 @@ async def dial_secured(
 async def accept_secured(
     stream: Any, transfer: Transfer, credentials: Credentials, limit_s: float, *,
     refused: Callable[[str], bytes], check: Callable[[Certificate | None], str | None] | None = None,
-    accepts_tokens: bool = False,
+    accepts_tokens: bool = False, is_for_etcd: bool = False,
 ) -> Transfer:  # fmt: skip
     """Shakes hands with a program that has connected, within ``limit_s``. Returns what moves the bytes of a
     link. ``check`` says why it refuses a certificate, and ``refused`` makes a frame that tells
-    the other end why. ``accepts_tokens``: see :class:`TlsSession`. If the connection is refused or lost,
-    closes it and raises ``OSError``."""
+    the other end why. See :class:`TlsSession` for the last two arguments. If the connection is refused or
+    lost, closes it and raises ``OSError``."""
     try:
         with trio.move_on_after(limit_s):
-            return await _accept(stream, transfer, credentials, refused, check, accepts_tokens)
+            return await _accept(stream, transfer, credentials, refused, check, accepts_tokens, is_for_etcd)
         raise TlsFailed(f"it sent no TLS handshake within {limit_s:g} s")
     except OSError:
         try:
@@ -123,7 +123,7 @@ async def accept_secured(
 
 async def _accept(
     stream: Any, transfer: Transfer, credentials: Credentials, refused: Callable[[str], bytes],
-    check: Callable[[Certificate | None], str | None] | None, accepts_tokens: bool,
+    check: Callable[[Certificate | None], str | None] | None, accepts_tokens: bool, is_for_etcd: bool,
 ) -> Transfer:  # fmt: skip
     first = await stream.socket.recv(1, trio.socket.MSG_PEEK)
     if first != _HANDSHAKE_RECORD:
@@ -131,7 +131,9 @@ async def _accept(
             return transfer  # After the end of the stream, the link finds that nothing follows.
         await _send(transfer, stream.socket.fileno(), refused(NEEDS_TLS))
         raise NotTls("it does not use TLS")
-    secured = await secure(stream, transfer, credentials, accepts_tokens=accepts_tokens)
+    secured = await secure(
+        stream, transfer, credentials, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd
+    )
     objection = secured.session.objection
     if not objection and check is not None:
         objection = check(secured.session.certificate) or ""

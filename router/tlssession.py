@@ -30,17 +30,20 @@ class TlsSession:
     )  # fmt: skip
 
     def __init__(
-        self, credentials: Credentials, host: str | None, *, accepts_tokens: bool = False
-    ) -> None:
+        self, credentials: Credentials, host: str | None, *, accepts_tokens: bool = False,
+        is_for_etcd: bool = False,
+    ) -> None:  # fmt: skip
         """``host`` is the host that was dialled, which the certificate must name. None: this is a node that
         was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
-        that, too. Then its token must be checked."""
+        that, too. Then its token must be checked. ``is_for_etcd``: it has dialled a port for etcd."""
         self._credentials: Final = credentials
         self._host: Final = host
         self._has_ca: Final = credentials.files.ca is not None
         self._incoming: Final = ssl.MemoryBIO()
         self._outgoing: Final = ssl.MemoryBIO()
         accepting = credentials.accepting_clients if accepts_tokens else credentials.accepting
+        if is_for_etcd:
+            accepting = credentials.accepting_etcd
         context = accepting if host is None else credentials.dialling
         self._tls: Final = context.wrap_bio(
             self._incoming, self._outgoing, server_side=host is None, server_hostname=host

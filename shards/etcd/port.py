@@ -362,8 +362,9 @@ class Port:
         """Shakes hands over TLS, and serves the client."""
         try:
             transfer = await accept_secured(
-                stream, self._transfer, credentials, GREETING_S, refused=encode_refusal, accepts_tokens=True
-            )
+                stream, self._transfer, credentials, GREETING_S, refused=encode_refusal, accepts_tokens=True,
+                is_for_etcd=True,
+            )  # fmt: skip
         except BaseException as error:
             self._addresses.release(address)
             if not isinstance(error, OSError):

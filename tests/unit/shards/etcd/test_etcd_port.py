@@ -511,6 +511,23 @@ async def test_tls_offers_http2_and_shows_the_user(certs: Path, polled: bool) ->
         ]
 
 
+async def test_tls_1_2_is_accepted_only_by_the_setting_and_only_from_clients_of_etcd(certs: Path) -> None:
+    files = Tls(certs / "ca.crt", certs / "n1.crt", certs / "n1.key")
+    old = context(certs, "h2")
+    old.maximum_version = ssl.TLSVersion.TLSv1_2
+    credentials = Credentials(files, protocols=("h2",), etcd_accepts_tls_1_2=True)
+    others = credentials.dialling, credentials.accepting, credentials.accepting_clients
+    assert {one.minimum_version for one in others} == {ssl.TLSVersion.TLSv1_3}
+    async with serving(credentials=credentials, polled=True) as stage:
+        stream = trio.SSLStream(await stage.connect(), old, server_hostname="127.0.0.1")
+        assert (await Dialed(stream, GrpcClient()).call("echo", bytes(300_000))).status == 0
+        assert (stream.version(), stage.service.peers[0].caller.user) == ("TLSv1.2", "alice")
+    async with serving(credentials=Credentials(files, protocols=("h2",))) as stage:
+        stream = trio.SSLStream(await stage.connect(), old, server_hostname="127.0.0.1")
+        with capture_logs(), pytest.raises(trio.BrokenResourceError):
+            await stream.do_handshake()
+
+
 async def test_a_client_without_tls_is_told_what_is_missing(certs: Path) -> None:
     files = Tls(certs / "ca.crt", certs / "n1.crt", certs / "n1.key")
     async with serving(credentials=Credentials(files, protocols=("h2",))) as stage:
