@@ -27,7 +27,6 @@ from quorate.shards.etcd.calls import Failure, Peer
 from quorate.shards.etcd.cluster import VERSION, Cluster
 from quorate.shards.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.etcd.feed import Feed
-from quorate.shards.etcd.leases import Renewals, keep_alive
 from quorate.shards.etcd.link import Direct, Link
 from quorate.shards.etcd.locks import Queues
 from quorate.shards.etcd.messages import Fields, Malformed, Message, decode, encode
@@ -42,6 +41,7 @@ from quorate.shards.etcd.refusals import (
     failure_of,
     refusal,
 )
+from quorate.shards.etcd.renewals import Renewals
 from quorate.shards.etcd.rights import Rights
 from quorate.shards.etcd.space import REQUEST_S, KeySpace, Member
 from quorate.shards.etcd.unserved import UNSERVED, Unserved
@@ -82,7 +82,7 @@ class _Session:
         self.feed: Final = feed
         self.random: Final = random
         self.queues: Final = Queues(space, feed, random)
-        self.renewals: Final = Renewals(space)
+        self.renewals: Final = Renewals()
         self.uses = 0
         """Calls under way."""
         self.used_s = trio.current_time()
@@ -295,10 +295,22 @@ class Gateway:
         self._sessions[caller] = session
         del self._opening[caller]
         opened.set()
-        try:
-            await session.until_idle()
-        finally:
-            del self._sessions[caller]
+        async with trio.open_nursery() as nursery:
+            renew = partial(session.renewals.run, partial(self._second_space, caller))
+            nursery.start_soon(keep_running, "renewing leases of etcd's clients", renew)
+            try:
+                await session.until_idle()
+            finally:
+                del self._sessions[caller]
+            nursery.cancel_scope.cancel()
+
+    @asynccontextmanager
+    async def _second_space(self, caller: Caller) -> AsyncIterator[KeySpace]:
+        """The key space through another client of the caller, whose commands have a queue of their own."""
+        name = f"etcd client at {caller.address}, renewing leases"
+        async with attach([self._address], partial(self._dial, caller), name=name) as client:
+            client.driver.soon = self._soon
+            yield self._space(client)
 
     def _begun(self, client: Client, feed: Feed) -> _Session:
         space, driver = self._space(client), client.driver
@@ -399,7 +411,7 @@ class Gateway:
 
     async def _keep_alive(self, exchange: Exchange) -> None:
         async with self._stream(exchange) as session:
-            await keep_alive(exchange, session.space, session.renewals)
+            await session.renewals.serve(exchange)
 
     async def _observe(self, exchange: Exchange) -> None:
         async with self._stream(exchange) as session:

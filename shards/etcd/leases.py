@@ -1,22 +1,18 @@
-"""etcd's service Lease."""
+"""etcd's service Lease, but for its renewals: see ``renewals``."""
 
 from __future__ import annotations
 
 from random import Random
 from typing import Final
 
-import trio
-
 from quorate.primitives.errors import Code
 from quorate.primitives.etcd_leases import TTL_S_MAX
-from quorate.primitives.etcd_machine import RENEWED_MAX, Op, QueryOp
+from quorate.primitives.etcd_machine import Op, QueryOp
 from quorate.primitives.etcd_reading import read_lease_keys, read_leases
 from quorate.primitives.etcd_steps import Refusal
 from quorate.primitives.limits import INT_MAX
 from quorate.primitives.records import U64
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.messages import Fields, Message, decode, encode
-from quorate.shards.etcd.methods import Exchange
+from quorate.shards.etcd.messages import Fields, Message
 from quorate.shards.etcd.refusals import refusal
 from quorate.shards.etcd.space import KeySpace
 
@@ -73,61 +69,3 @@ async def leases(space: KeySpace, request: Message) -> Fields:
     state = await space.state()
     found = [{"ID": lease} for lease in await read_leases(space.query)]
     return {"header": space.header(state.revision), "leases": found}
-
-
-class Renewals:
-    """Renews leases, those of one moment by one command."""
-
-    def __init__(self, space: KeySpace) -> None:
-        self._space: Final = space
-        self._next: _Renewal | None = None
-
-    async def renew(self, lease: int) -> tuple[int, int]:
-        """Renews a lease. Returns the revision and the lease's time to live in seconds; 0: it has ended."""
-        renewal = self._next
-        is_new = renewal is None or len(renewal.leases) >= RENEWED_MAX
-        if renewal is None or is_new:
-            renewal = self._next = _Renewal()
-        renewal.leases.setdefault(lease, len(renewal.leases))
-        if is_new:
-            await self._run(renewal)
-        await renewal.done.wait()
-        if renewal.failure is not None:
-            raise Failure(renewal.failure.code, renewal.failure.text)
-        at = U64.size * (1 + renewal.leases[lease])
-        left_s = int.from_bytes(renewal.answer[at : at + 8], "big", signed=True)
-        return U64.unpack_from(renewal.answer)[0], left_s
-
-    async def _run(self, renewal: _Renewal) -> None:
-        # Others wait for it, so it goes on if the call that has begun it is cancelled.
-        with trio.CancelScope(shield=True):
-            await trio.lowlevel.checkpoint()  # They join in this moment.
-            if self._next is renewal:
-                self._next = None
-            try:
-                answer = await self._space.command(Op.RENEW, list(renewal.leases))
-                renewal.answer = answer.result
-            except Failure as failure:
-                renewal.failure = failure
-            finally:
-                renewal.done.set()
-
-
-class _Renewal:
-    """One command that renews leases."""
-
-    def __init__(self) -> None:
-        self.leases: Final[dict[int, int]] = {}
-        """Their places in the command."""
-        self.done: Final = trio.Event()
-        self.answer = b""
-        self.failure: Failure | None = None
-
-
-async def keep_alive(exchange: Exchange, space: KeySpace, renewals: Renewals) -> None:
-    """``LeaseKeepAlive``"""
-    while (data := await exchange.receive()) is not None:
-        lease: int = decode("LeaseKeepAliveRequest", data).ID
-        revision, ttl_s = await renewals.renew(lease) if lease else ((await space.state()).revision, 0)
-        answer = {"header": space.header(revision), "ID": lease, "TTL": ttl_s}
-        exchange.send(encode("LeaseKeepAliveResponse", answer))
