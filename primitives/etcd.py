@@ -11,11 +11,12 @@ from quorate.primitives.errors import Code, CommandRefused, Compacted, TooLarge
 from quorate.primitives.etcd_machine import EtcdMachine, Op, QueryOp
 from quorate.primitives.etcd_reading import (
     EtcdEntries,
+    Reading,
     ask,
-    count_entries,
     read_lease_keys,
     read_leases,
     read_page,
+    until_whole,
 )
 from quorate.primitives.etcd_steps import MANY, Refusal, decode_outcome, encode_transaction
 from quorate.primitives.etcd_steps import EtcdCheck as EtcdCheck
@@ -198,7 +199,7 @@ class Etcd(WatchedHandle):
         ``reverse`` begins with the last one.
 
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
-        are read in pages, so Compacted is raised if that revision is compacted meanwhile."""
+        are read in pages, so Compacted is raised five seconds after that revision was compacted."""
         flags = EtcdFlag.UNCOUNTED | (EtcdFlag.REVERSE if reverse else 0)
         most = 0 if limit is None else check_revision(limit, "limit")
         asked = EtcdRange(*_bounds(start, end, prefix), _revision(revision), most, flags)
@@ -210,8 +211,10 @@ class Etcd(WatchedHandle):
     ) -> int:  # fmt: skip
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``."""
-        asked = EtcdRange(*_bounds(start, end, prefix), _revision(revision))
-        return await count_entries(self._port, self._ref, asked, read or self._read)
+        asked = EtcdRange(*_bounds(start, end, prefix), _revision(revision), flags=EtcdFlag.COUNT_ONLY)
+        query = partial(ask, self._port, self._ref, read=read or self._read)
+        _, page = await until_whole(lambda _: Reading(query), lambda reading: reading.range(asked))
+        return page.total
 
     async def remove_range(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
@@ -224,8 +227,7 @@ class Etcd(WatchedHandle):
         removed: EtcdDeleted = result.results[0]
         if removed.deleted != MANY:
             return removed.deleted
-        before = EtcdRange(*bounds, result.revision - 1)
-        return await count_entries(self._port, self._ref, before, self._read)
+        return await Reading(partial(ask, self._port, self._ref)).count(*bounds, result.revision - 1)
 
     # --- Leases ---------------------------------------------------------------------------------------
 

@@ -8,6 +8,8 @@ revisions as etcd does, ``etcd_transactions`` runs the steps of requests, and ``
 from __future__ import annotations
 
 import struct
+from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from quorate.primitives import etcd_leases, etcd_revisions, etcd_transactions, kv_versions
@@ -27,6 +29,7 @@ from quorate.primitives.etcd_steps import (
     has_put,
 )
 from quorate.primitives.etcd_steps import Refusal as Refusal
+from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.limits import (
     INT_MAX,
     INT_MIN,
@@ -55,6 +58,8 @@ class Op:
     """``[lease]``: ends it and removes its entries. CONDITION: it has ended."""
     RENEW: Final = 5
     """``[lease…]``. Answers for each its time to live in seconds, 8 bytes; 0: it has ended."""
+    HOLD: Final = 10
+    """``[revision]``: no compaction removes it for ``etcd_revisions.HOLD_MS``."""
 
 
 class QueryOp:
@@ -80,6 +85,12 @@ class QueryOp:
     ``revision``."""
     READ: Final = 8
     """``[]``, body: a transaction that changes nothing. Answers like TRANSACT."""
+    RANGE_KEPT: Final = 16
+    """Like RANGE, also at a compacted revision that is still kept: see ``etcd_revisions``."""
+    COUNT_KEPT: Final = 17
+    """The same for COUNT."""
+    AT_KEPT: Final = 18
+    """The same for AT."""
 
 
 RENEWED_MAX: Final = 256
@@ -135,20 +146,20 @@ def _change_leases(ctx: Context, op: int, args: list[Any]) -> Result:
 # --- Queries ----------------------------------------------------------------------------------------------
 
 
-def _range(view: View, args: list[Any], body: bytes) -> Result:
+def _range(view: View, args: list[Any], body: bytes, is_kept: bool = False) -> Result:
     if args:
         return BAD_ARGS
     asked = decode_range(body)
     etcd_transactions.check_range(asked)
-    page = read_range(view, asked, etcd_revisions.to_read(view, asked.revision))
+    page = read_range(view, asked, etcd_revisions.to_read(view, asked.revision, is_kept=is_kept))
     return Code.OK, U64.pack(etcd_revisions.present(view)) + page
 
 
-def _count(view: View, args: list[Any], body: bytes) -> Result:
+def _count(view: View, args: list[Any], body: bytes, is_kept: bool = False) -> Result:
     if len(args) != 1 or not within(args[0], 0, INT_MAX):
         return BAD_ARGS
     key, range_end = decode_keys(body, 2)
-    count, after = count_range(view, key, range_end, etcd_revisions.to_read(view, args[0]))
+    count, after = count_range(view, key, range_end, etcd_revisions.to_read(view, args[0], is_kept=is_kept))
     return Code.OK, U64.pack(count) + after
 
 
@@ -179,19 +190,21 @@ def _state(view: View, args: list[Any], body: bytes) -> Result:
     return Code.OK, U64.pack(state.revision) + U64.pack(state.oldest)
 
 
-def _at(view: View, args: list[Any], body: bytes) -> Result:
+def _at(view: View, args: list[Any], body: bytes, is_kept: bool = False) -> Result:
     if len(args) != 1 or not within(args[0], 0, INT_MAX) or body:
         return BAD_ARGS
-    return Code.OK, U64.pack(etcd_revisions.to_watch(view, args[0]))
+    return Code.OK, U64.pack(etcd_revisions.to_watch(view, args[0], is_kept=is_kept))
 
 
 def _read(view: View, args: list[Any], body: bytes) -> Result:
     return BAD_ARGS if args else (Code.OK, etcd_transactions.read(view, decode_transaction(body)))
 
 
-_QUERIES: Final = {
+_QUERIES: Final[dict[int, Callable[[View, list[Any], bytes], Result]]] = {
     QueryOp.RANGE: _range, QueryOp.COUNT: _count, QueryOp.LEASE: _lease, QueryOp.LEASE_KEYS: _lease_keys,
     QueryOp.LEASES: _leases, QueryOp.STATE: _state, QueryOp.AT: _at, QueryOp.READ: _read,
+    QueryOp.RANGE_KEPT: partial(_range, is_kept=True), QueryOp.COUNT_KEPT: partial(_count, is_kept=True),
+    QueryOp.AT_KEPT: partial(_at, is_kept=True),
 }  # fmt: skip
 
 
@@ -225,6 +238,9 @@ class EtcdMachine(Machine):
             Op.GRANT: Operation("GRANT", _LEASE, Number("ttl", 1, TTL_S_MAX), space=Space.TAKES),
             Op.REVOKE: Operation("REVOKE", _LEASE, space=Space.FREES),
             Op.RENEW: Operation("RENEW", each=(_LEASE,), least=1, most=RENEWED_MAX, space=Space.NEEDED),
+            Op.HOLD: Operation(
+                "HOLD", Number("revision", 1), space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES
+            ),
         },
         {
             QueryOp.RANGE: Operation("RANGE", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX),
@@ -237,6 +253,15 @@ class EtcdMachine(Machine):
             QueryOp.STATE: Operation("STATE"),
             QueryOp.AT: Operation("AT", _REVISION),
             QueryOp.READ: Operation("READ", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX),
+            QueryOp.RANGE_KEPT: Operation(
+                "RANGE_KEPT", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
+                level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
+            QueryOp.COUNT_KEPT: Operation(
+                "COUNT_KEPT", _REVISION, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
+                level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
+            QueryOp.AT_KEPT: Operation("AT_KEPT", _REVISION, level=LEVEL_OF_LARGE_KEY_SPACES),
         },
         level=6,
     )  # fmt: skip
@@ -260,6 +285,11 @@ class EtcdMachine(Machine):
                 if len(args) != 1 or not within(args[0], 0, INT_MAX):
                     return BAD_ARGS
                 etcd_revisions.compact(ctx, args[0])
+                return Code.OK, U64.pack(etcd_revisions.present(ctx))
+            if op == Op.HOLD:
+                if len(args) != 1 or not within(args[0], 1, INT_MAX):
+                    return BAD_ARGS
+                etcd_revisions.hold(ctx, args[0])
                 return Code.OK, U64.pack(etcd_revisions.present(ctx))
         except Refused as refused:
             return refused.code, refused.text.encode()

@@ -456,7 +456,7 @@ def decode_page(data: bytes, at: int = 0) -> EtcdPage:
     """Decodes a page from ``at`` to the end."""
     count, more = PAGE.unpack_from(data, at)
     entries = decode_entries(data, at + PAGE.size)
-    after = entries[-1].key if more & More.FOLLOWS else b""
+    after = entries[-1].key if entries and more & More.FOLLOWS else b""
     if more & More.MARKED:
         entries = entries[:-1]
     return EtcdPage(entries, count, not more & More.UNCOUNTED, after)

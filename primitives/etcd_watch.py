@@ -51,8 +51,8 @@ class EtcdChanges:
     If a large range was removed at once, its keys are read at the revision before, so that each has its
     event."""
 
-    __slots__ = ("_filter", "_is_prefix", "_options", "_port", "_previous", "_ready", "_ref", "_removed",
-                 "_revision", "_stream")  # fmt: skip
+    __slots__ = ("_filter", "_is_prefix", "_oldest", "_options", "_port", "_previous", "_ready", "_ref",
+                 "_removed", "_revision", "_stream")  # fmt: skip
 
     def __init__(self, port: ClientPort, revision: int | None, ref: Reference, **options: Any) -> None:
         """``options`` are those of ``ClientPort.watch``."""
@@ -60,6 +60,8 @@ class EtcdChanges:
         self._ref: Final = ref
         self._revision: Final = revision
         self._previous: Final[bool] = options["previous"]
+        self._oldest = 0
+        """The oldest revision when the watch began. As in etcd, its events have no previous entries."""
         self._is_prefix: Final = options["key"] is None
         self._filter: Final[bytes] = (options["prefix"] if self._is_prefix else options["key"]) or b""
         self._ready: Final[deque[StreamEvent]] = deque()
@@ -89,6 +91,9 @@ class EtcdChanges:
             if answer is not None and now is not None:
                 after = Position.at(now.cluster, now.primitive, [U64.unpack(answer.result)[0]])
                 self._stream = self._port.watch(self._ref, **{**self._options, "after": after})
+            state = await ask(self._port, self._ref, QueryOp.STATE, []) if self._previous else None
+            if state is not None and U64.unpack_from(state.result, U64.size)[0] == self._revision + 1:
+                self._oldest = self._revision + 1
         await self._stream.__aenter__()
         return self
 
@@ -117,7 +122,8 @@ class EtcdChanges:
         elif event.kind == PROGRESS:
             self._ready.append(event)
         elif event.kind != END and self._wants(event.key):
-            former = None if event.previous is None else _whole(event.key, event.previous)
+            is_oldest = HEAD.unpack_from(event.value)[0] == self._oldest
+            former = None if event.previous is None or is_oldest else _whole(event.key, event.previous)
             self._ready.append(event._replace(
                 revision=HEAD.unpack_from(event.value)[0], kind=_KINDS.get(event.kind, event.kind),
                 value=_whole(event.key, event.value), previous=former,
@@ -133,12 +139,12 @@ class EtcdChanges:
         asked = removed_range(event.value, flags)
         gone = event.value[: HEAD.size]
         found: list[StreamEvent] = []
-        async for entry in EtcdEntries(self._port, self._ref, asked):
+        async for entry in EtcdEntries(self._port, self._ref, asked, is_kept=True):
             key = entry.key
             if not self._wants(key):
                 continue
             former = None
-            if self._previous:
+            if self._previous and revision != self._oldest:
                 head = HEAD.pack(entry.mod_revision, entry.create_revision, entry.version, entry.lease)
                 former = _whole(key, head + entry.value)
             found.append(event._replace(

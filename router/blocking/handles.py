@@ -3171,7 +3171,7 @@ class Etcd(Handle):
         ``reverse`` begins with the last one.
 
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
-        are read in pages, so Compacted is raised if that revision is compacted meanwhile.
+        are read in pages, so Compacted is raised five seconds after that revision was compacted.
         """
         return self._iterate(
             timeout, "range", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,

@@ -60,7 +60,7 @@ class _Collector:
     async def _removed(self, event: StreamEvent) -> list[Change]:
         """The entries of a range that was removed at once."""
         number = HEAD.unpack_from(event.value)[0]
-        found = await self._space.range(removed_range(event.value))
+        found = await self._space.range(removed_range(event.value), is_kept=True)
         return [
             Change(EtcdEntry(entry.key, b"", number, 0, 0, 0), True, entry) for entry in found.page.entries
         ]

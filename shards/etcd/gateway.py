@@ -314,6 +314,7 @@ class Gateway:
 
     def _begun(self, client: Client, feed: Feed) -> _Session:
         space, driver = self._space(client), client.driver
+        space.keeper = feed.space
         direct = DirectCalls(
             driver, space.ref, space.header_parts, self._soon, failure_of, self.port.begin
         )

@@ -8,6 +8,7 @@ import trio
 
 from quorate.primitives.errors import (
     CommandRefused,
+    Compacted,
     DiskFull,
     OutcomeUnknown,
     Overloaded,
@@ -56,6 +57,8 @@ def failure_of(error: QuorateError | trio.TooSlowError) -> Failure:
     """What an error of the cluster is to a client of etcd."""
     if isinstance(error, CommandRefused):
         return refusal(str(error))
+    if isinstance(error, Compacted):
+        return refusal(Refusal.COMPACTED)
     if isinstance(error, PermissionDenied):
         return refusal(PERMISSION_DENIED)
     if isinstance(error, TooLarge):

@@ -2,27 +2,28 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
 
 import trio
 
 from quorate.primitives.errors import Code, QuorateError
+from quorate.primitives.etcd_counts import Counts
 from quorate.primitives.etcd_machine import EtcdMachine, Op, QueryOp
+from quorate.primitives.etcd_reading import Pages, Reading, ask, until_whole
 from quorate.primitives.etcd_steps import (
     MANY,
     EtcdDelete,
     EtcdDeleted,
+    EtcdEntry,
     EtcdFlag,
     EtcdOutcome,
     EtcdPage,
     EtcdRange,
     EtcdTransaction,
     decode_outcome,
-    decode_page,
-    encode_keys,
-    encode_range,
     encode_transaction,
-    rest_of,
 )
 from quorate.primitives.handle import LINEARIZABLE, SEQUENTIAL
 from quorate.primitives.position import Position
@@ -34,12 +35,16 @@ from quorate.shards.etcd.refusals import failure_of
 from quorate.shards.etcd.translation import changes_nothing
 from quorate.shards.etcd.varints import varint
 
+T = TypeVar("T")
+
 NAME: Final = "etcd"
 """The primitive's name in each namespace."""
 REQUEST_S: Final = 7.0
 """A request that takes longer fails, as with etcd. Its client may have a shorter limit of its own."""
 FEED_BYTES: Final = 32 << 20
 """What a watch of the whole key space buffers."""
+ANSWER_BYTES_MAX: Final = 512 << 20
+"""The entries of one answer: their keys and values, and ``etcd_reading.ENTRY_BYTES`` for each."""
 FIRST: Final = 1
 """The revision of a key space without changes."""
 
@@ -69,14 +74,14 @@ class Found(NamedTuple):
     """Everything that was asked for. Something follows only if the limit has kept it out."""
 
 
-_NOTHING: Final = EtcdPage((), 0, True, b"")
-
-
 class KeySpace:
     """The key space. Except where they say otherwise, the methods raise Failure."""
 
     def __init__(self, client: Client, namespace: str, member: Member) -> None:
         self._client: Final = client
+        self._counts: Final = Counts()
+        self.keeper = self
+        """Holds the revisions of long reads, which needs the right to write."""
         self.ref: Final = Reference(namespace, NAME, EtcdMachine.TYPE, 0, None)
         self.member: Final = member
         self.header_parts: Final = (
@@ -96,23 +101,29 @@ class KeySpace:
 
     async def command(self, op: int, arguments: list[Any], body: bytes = b"") -> Answer:
         """Runs a command."""
-        try:
-            with trio.fail_after(REQUEST_S):
-                return await self._client.command(self.ref, op, arguments, body)
-        except (QuorateError, trio.TooSlowError) as error:
-            raise failure_of(error) from error
+        return await _told(self._command(op, arguments, body))
 
     async def query(
         self, op: int, arguments: list[Any], body: bytes = b"", *, is_local: bool = False
     ) -> Answer | None:
         """Answers a query; None if the key space does not exist. ``is_local``: the answer may be a little
         old."""
+        return await _told(self._query(op, arguments, body, is_local=is_local))
+
+    async def _command(self, op: int, arguments: list[Any], body: bytes) -> Answer:
+        return await _in_time(partial(self._client.command, self.ref, op, arguments, body))
+
+    async def _query(
+        self, op: int, arguments: list[Any], body: bytes, *, is_local: bool = False
+    ) -> Answer | None:
         level = SEQUENTIAL if is_local else LINEARIZABLE
-        try:
-            with trio.fail_after(REQUEST_S):
-                return await self._client.query(self.ref, op, arguments, body, read=level)
-        except (QuorateError, trio.TooSlowError) as error:
-            raise failure_of(error) from error
+        return await _in_time(partial(ask, self._client, self.ref, op, arguments, body, read=level))
+
+    def _reading(self, attempt: int = 0, *, is_local: bool = False) -> Reading:
+        # A local read needs no leader, so it holds its revision only after it was overtaken.
+        command = None if is_local and not attempt else self.keeper._command
+        query = partial(self._query, is_local=is_local)
+        return Reading(query, command, counts=self._counts, bytes_max=ANSWER_BYTES_MAX)
 
     # --- Keys -----------------------------------------------------------------------------------------
 
@@ -129,54 +140,46 @@ class KeySpace:
         outcome = decode_outcome(transaction, answer.result, U64.size)
         return revision, outcome
 
-    async def range(self, asked: EtcdRange, *, is_local: bool = False) -> Found:
-        """Reads a range at one revision, in as many parts as it takes."""
-        answer = await self.query(QueryOp.RANGE, [], encode_range(asked), is_local=is_local)
-        if answer is None:
-            return Found(FIRST, _NOTHING)
-        revision: int = U64.unpack_from(answer.result)[0]
-        page = decode_page(answer.result, U64.size)
-        if page.after or not page.is_counted:
-            page = await self.completed(asked, page, asked.revision or revision, is_local=is_local)
-        return Found(revision, page)
+    async def range(self, asked: EtcdRange, *, is_local: bool = False, is_kept: bool = False) -> Found:
+        """Reads a range at one revision, in as many queries as it takes.
 
-    async def completed(
-        self, asked: EtcdRange, page: EtcdPage, revision: int, *, is_local: bool = False
-    ) -> EtcdPage:
-        """Adds to the first page of a range what it lacks, as it was at ``revision``."""
-        entries, last = list(page.entries), page
-        rest = rest_of(asked, page, revision)
-        while rest is not None:
-            answer = await self.query(QueryOp.RANGE, [], encode_range(rest), is_local=is_local)
-            if answer is None:  # Somebody has just deleted the key space.
-                return _NOTHING
-            last = decode_page(answer.result, U64.size)
-            entries += last.entries
-            rest = rest_of(rest, last, revision)
-        total = page.total
-        if not page.is_counted:
-            total = await self.count(asked.key, asked.range_end, revision)
-        return EtcdPage(tuple(entries), total, True, last.after)
+        From level 9 on, a compaction refuses new reads of earlier revisions at once. But the cluster keeps
+        these revisions for five more seconds, and a read that has begun holds its own until it ends. A read
+        of the present that is overtaken all the same begins again.
 
-    async def count(self, key: bytes, range_end: bytes, revision: int) -> int:
-        """Counts the entries of a range."""
-        total = 0
-        while key:
-            answer = await self.query(QueryOp.COUNT, [revision], encode_keys(key, range_end))
-            if answer is None:
-                break
-            total += U64.unpack_from(answer.result)[0]
-            key = answer.result[U64.size :]
-        return total
+        ``is_kept`` is for a read that continues something, such as the listing of a removed range for a
+        watch. It may begin at a compacted revision that is still kept, and its size has no limit. It fails as
+        compacted only if the revision is gone. :meth:`scan` and :meth:`watch` have the same option."""
+        if is_kept:
+            reading = Reading(self._query, self.keeper._command)
+            return Found(*await _told(reading.range(asked, is_kept=True)))
+        begin = partial(self._reading, is_local=is_local)
+        return Found(*await _told(until_whole(begin, lambda reading: reading.range(asked))))
+
+    async def scan(
+        self, asked: EtcdRange, take: Callable[[tuple[EtcdEntry, ...]], object], *, is_kept: bool = False
+    ) -> None:
+        """Passes the entries of a range to ``take``, page by page, and keeps none. It is like :meth:`range`,
+        but does not begin again."""
+        uncounted = asked._replace(flags=asked.flags | EtcdFlag.UNCOUNTED)
+        pages = Pages(self._reading(), uncounted, is_kept=is_kept)
+        while not pages.is_done:
+            take((await _told(pages.next())).entries)
+
+    async def completed(self, asked: EtcdRange, page: EtcdPage, revision: int) -> EtcdPage:
+        """The whole of a range whose first page may lack something, as it was at ``revision``."""
+        if page.is_counted and not page.after:
+            return page
+        return (await self.range(asked._replace(revision=asked.revision or revision), is_kept=True)).page
 
     async def deleted(self, step: EtcdDelete, found: EtcdDeleted, revision: int) -> EtcdDeleted:
         """What a step has removed at ``revision``, if it was too much to be counted at once."""
         if found.deleted != MANY:
             return found
         if step.flags & EtcdFlag.PREVIOUS:
-            removed = await self.range(EtcdRange(step.key, step.range_end, revision - 1))
+            removed = await self.range(EtcdRange(step.key, step.range_end, revision - 1), is_kept=True)
             return EtcdDeleted(removed.page.total, removed.page.entries)
-        return EtcdDeleted(await self.count(step.key, step.range_end, revision - 1), ())
+        return EtcdDeleted(await _told(self._reading().count(step.key, step.range_end, revision - 1)), ())
 
     # --- For watches ----------------------------------------------------------------------------------
 
@@ -187,11 +190,25 @@ class KeySpace:
             return State(FIRST, 0)
         return State(*(number for (number,) in U64.iter_unpack(answer.result)))
 
-    async def watch(self, after: int) -> WatchPort:
-        """The events after a revision."""
-        answer = await self.query(QueryOp.AT, [after])
+    async def watch(self, after: int, *, is_kept: bool = False) -> WatchPort:
+        """The events after a revision. ``is_kept``: see :meth:`range`."""
+        answer = await _told(Reading(self._query).ask(QueryOp.AT, [after], b"", after if is_kept else 0))
         now = await self._client.position(self.ref)
         if answer is None or answer.code != Code.OK or now is None:
             return self._client.watch(self.ref, previous=True, buffer_bytes=FEED_BYTES)
         position = Position.at(now.cluster, now.primitive, [U64.unpack(answer.result)[0]])
         return self._client.watch(self.ref, after=position, previous=True, buffer_bytes=FEED_BYTES)
+
+
+async def _in_time(call: Callable[[], Awaitable[T]]) -> T:
+    """Makes a call of the cluster. Raises its error, or trio.TooSlowError."""
+    with trio.fail_after(REQUEST_S):
+        return await call()
+
+
+async def _told(outcome: Awaitable[T]) -> T:
+    """Awaits an outcome, and raises its error as etcd would tell it."""
+    try:
+        return await outcome
+    except (QuorateError, trio.TooSlowError) as error:
+        raise failure_of(error) from error

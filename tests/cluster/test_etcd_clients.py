@@ -146,7 +146,13 @@ def test_a_watch_that_a_compaction_ends_can_begin_again_where_it_is_told(nodes: 
         revision = removed["header"]["revision"]
         compaction = encode("CompactionRequest", {"revision": revision})
         assert client.call("/etcdserverpb.KV/Compact", compaction).status == Status.OK
-        again = watching.watch(b"many/", range_end=b"many0", start_revision=revision).compacted()
+
+        def compacted() -> int:
+            with nodes.client("n1", "billing") as other:
+                return other.watch(b"many/", range_end=b"many0", start_revision=revision).compacted()
+
+        wait_until(compacted)  # The removed keys are kept for a few seconds.
+        again = compacted()
         assert again == revision + 1
         events = watching.watch(b"many/", range_end=b"many0", start_revision=again).events()
         client.ask("Put", key=b"many/1", value=b"new")

@@ -69,8 +69,8 @@ class EtcdWatch:
         raise Refused(self._stream.status, self._stream.text)
 
     def compacted(self) -> int:
-        """The server ends the watch without an event. Returns the revision with which it can begin again."""
+        """Returns the revision with which the watch can begin again if its first answer ends it, or 0."""
         answer = fields_of("WatchResponse", next(self._messages))
-        assert answer["canceled"] and not answer["events"], answer
+        assert answer["canceled"] is not bool(answer["events"]), answer
         revision: int = answer["compact_revision"]
         return revision

@@ -127,7 +127,7 @@ class KeySpace:
         revision, oldest = self.state()
         if revision != oldest:
             self.done(Op.COMPACT, revision)
-        self.group.settle()
+        self.group.advance(etcd_revisions.GRACE_MS)
         assert not self.table(kv_versions.VERSIONS)
         assert not self.table(kv_versions.ENDED)
         (at,) = U64.unpack(self.ask(QueryOp.AT, revision))
@@ -177,7 +177,7 @@ def test_each_revision_can_be_read_until_it_is_compacted(space: KeySpace) -> Non
         space.run(EtcdRange(b"k0"))  # The group's revision goes on, that of the key space does not.
     assert [entry.value for entry in space.read(EtcdRange(b"k", b"l", 4)).entries] == [b"2", b"1"]
     assert U64.unpack(space.done(Op.COMPACT, 4)) == (6,)
-    space.group.settle()
+    space.group.advance(etcd_revisions.GRACE_MS)
     assert space.state() == (6, 4)
     assert [entry.value for entry in space.read(EtcdRange(b"k", b"l", 4)).entries] == [b"2", b"1"]
     for revision, text in ((3, Refusal.COMPACTED), (7, Refusal.FUTURE)):
@@ -194,7 +194,7 @@ def test_a_watch_can_begin_with_the_oldest_revision_but_not_before(space: KeySpa
         space.put(b"a")
     assert [event[2] for event in space.events(0)] == [2, 3, 4, 5, 6]
     space.done(Op.COMPACT, 4)
-    space.group.settle()
+    space.group.advance(etcd_revisions.GRACE_MS)
     assert [event[2] for event in space.events(3)] == [4, 5, 6]
     with pytest.raises(Refused, match=Refusal.COMPACTED):
         space.events(2)
@@ -477,6 +477,7 @@ def test_changes_after_a_compaction_keep_their_former_values_while_rows_are_remo
         revision, _ = space.run(*[EtcdPut(key, value) for key in keys])
     space.done(Op.COMPACT, revision)
     assert space.run(*[EtcdPut(key, b"3") for key in keys])[0] == revision + 1
+    space.group.wait(etcd_revisions.GRACE_MS)
     while space.group.fire(1):
         space.put(b"other", b"")
         for at, value in ((revision, b"2"), (revision + 1, b"3")):
@@ -491,7 +492,8 @@ def test_a_second_compaction_may_overtake_the_first(space: KeySpace) -> None:
         space.run(*[EtcdPut(b"%d" % key, b"%d" % number) for key in range(60)])
         if number % 3 == 0:
             space.done(Op.COMPACT, space.state()[0])
-            space.group.fire(number % 2 + 1)
+            space.group.wait(etcd_revisions.GRACE_MS // 2)
+            space.group.fire(number % 2 + 2)
     space.compact_to_the_latest()
 
 
@@ -499,6 +501,8 @@ def test_a_key_space_that_is_deleted_while_it_is_compacted_leaves_nothing(space:
     for value in (b"1", b"2"):
         space.run(*[EtcdPut(b"%d" % key, value) for key in range(100)])
     space.done(Op.COMPACT, 3)
+    space.group.wait(etcd_revisions.GRACE_MS)
+    space.group.fire(1)
     space.group.fire(1)
     args = ["", "etcd", EtcdMachine.TYPE]
     answer = space.group.command(space.client, CATALOG_ID, CatalogOp.DELETE, args, type=Type.CATALOG)
@@ -648,7 +652,7 @@ def test_a_key_space_does_what_a_dict_for_each_revision_does(seed: int) -> None:
             theirs = _tried(model.compact, revision)
             assert mine == (theirs or U64.pack(model.revision))
         elif dice == 19:
-            space.group.settle()
+            space.group.advance(1500)
         assert space.state() == (model.revision, model.oldest)
     _replayed(space, model)
     space.group.settle()

@@ -85,7 +85,7 @@ COMMANDS: Final = {
     "machine": "CALL",
     "tree": "CREATE SET REMOVE CLEAR",
     "kv": "TRANSACT COMPACT KEEP GRANT RENEW REVOKE",
-    "etcd": "TRANSACT COMPACT GRANT REVOKE RENEW",
+    "etcd": "TRANSACT COMPACT GRANT REVOKE RENEW HOLD",
 }
 """They need the right to write."""
 QUERIES: Final = {
@@ -112,7 +112,7 @@ QUERIES: Final = {
     "machine": "ASK",
     "tree": "GET SIZE PAGE CHILDREN RANGE",
     "kv": "GET SIZE PAGE LEASE LEASES LEASE_KEYS OLDEST RANGE",
-    "etcd": "RANGE COUNT LEASE LEASE_KEYS LEASES STATE AT READ",
+    "etcd": "RANGE COUNT LEASE LEASE_KEYS LEASES STATE AT READ RANGE_KEPT COUNT_KEPT AT_KEPT",
 }
 """They need the right to read."""
 OF_NAMES: Final = {
