@@ -1,9 +1,9 @@
 """The leases of etcd key spaces: entries that are removed together when their lease ends.
 
 A lease ends when its time to live has passed, in log time, since it was granted or renewed. To renew it sets
-its deadline in its row. The timer stays, and is armed again if it fires before the deadline. All entries of a
-lease are removed at one revision, if they are no more than :data:`KEYS_MAX`; the others follow, as many at a
-time.
+its deadline in its row. The timer stays, and is armed again if it fires before the deadline, or if the
+lease gets a grace (see ``lease_grace``). All entries of a lease are removed at one revision, if they are no
+more than :data:`KEYS_MAX`; the others follow, as many at a time.
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ from typing import Final
 from quorate.primitives import etcd_revisions
 from quorate.primitives.etcd_steps import END, HEAD, REMOVED_PART
 from quorate.primitives.kv_versions import ATTACHED, claim, delete, find
+from quorate.primitives.lease_grace import graced_deadline_ms
 from quorate.primitives.limits import ROWS_A_COMMAND_MAX
 from quorate.primitives.machine import Context, View
 from quorate.primitives.watch import EventKind
 
 LEASES: Final = 6
-"""By id, 8 bytes: ``_LEASE``."""
+"""By id, 8 bytes: ``_LEASE``, and a byte for each grace since the last renewal."""
 KEYS_MAX: Final = (ROWS_A_COMMAND_MAX - 20) // 4
 """Entries that a command removes: each touches up to four rows."""
 TTL_S_MAX: Final = 9_000_000_000
@@ -41,7 +42,7 @@ def _find(view: View, lease: bytes) -> tuple[int, int, bytes] | None:
     row = view.view(LEASES).get(lease)
     if row is None or row == _ENDED:
         return None
-    ttl_s, deadline_ms, timer = _LEASE.unpack(row)
+    ttl_s, deadline_ms, timer = _LEASE.unpack_from(row)
     return ttl_s, deadline_ms, timer
 
 
@@ -53,7 +54,10 @@ def exists(view: View, number: int) -> bool:
 def times(view: View, number: int) -> tuple[int, int] | None:
     """Returns the seconds that the lease was granted, and those that are left; None if it has ended."""
     found = _find(view, _ID.pack(number))
-    return None if found is None else (found[0], max(0, found[1] - view.log_time_ms) // 1000)
+    if found is None:
+        return None
+    ttl_s, deadline_ms, _ = found
+    return ttl_s, min(ttl_s, max(0, deadline_ms - view.log_time_ms) // 1000)
 
 
 def keys(view: View, number: int, after: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -142,12 +146,17 @@ def _end(ctx: Context, lease: bytes) -> None:
 def timer(ctx: Context, payload: bytes) -> None:
     """Handles a timer armed here."""
     kind, lease = payload[:1], payload[1:]
-    found = _find(ctx, lease)
+    row = ctx.table(LEASES).get(lease)
     if kind == _REMOVE:
         _end(ctx, lease)
-    elif found is not None:
-        ttl_s, deadline_ms, _ = found
-        if deadline_ms > ctx.log_time_ms:
-            ctx.table(LEASES).put(lease, _LEASE.pack(ttl_s, deadline_ms, ctx.arm(deadline_ms, payload)))
+    elif row is not None and row != _ENDED:
+        ttl_s, deadline_ms, _ = _LEASE.unpack_from(row)
+        graces = row[_LEASE.size :]
+        if deadline_ms <= ctx.log_time_ms:
+            deadline_ms = graced_deadline_ms(ctx, 1000 * ttl_s, deadline_ms, len(graces))
+            graces += b"\x00"
+        if deadline_ms:
+            handle = ctx.arm(deadline_ms, payload)
+            ctx.table(LEASES).put(lease, _LEASE.pack(ttl_s, deadline_ms, handle) + graces)
         else:
             _end(ctx, lease)

@@ -1,8 +1,8 @@
 """The leases of key spaces (see ``kv_machine``): entries that are removed together when their lease ends.
 
 A lease ends with the session that it was granted to, whose keepalives skip the log. Or it has a time to live,
-counted in log time from the last command that renewed it. Up to ``SLICE_KEYS`` entries are removed in one
-command, more of them in slices.
+counted in log time from the last command that renewed it, with a grace after an outage (see ``lease_grace``).
+Up to ``SLICE_KEYS`` entries are removed in one command, more of them in slices.
 """
 
 from __future__ import annotations
@@ -13,12 +13,14 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.kv_versions import ATTACHED, claim, delete, find
+from quorate.primitives.lease_grace import graced_deadline_ms
 from quorate.primitives.machine import Context, View
 from quorate.primitives.records import U64
 from quorate.primitives.watch import EventKind
 
 LEASES: Final = 6
-"""By number: ``_LEASE``, and the handle of the timer unless the lease ends with a session."""
+"""By number: ``_LEASE``, and unless the lease ends with a session, the handle of the timer and a byte for
+each grace since the last renewal."""
 OF_SESSIONS: Final = 7
 """By session and lease, 8 bytes each: nothing."""
 SLICE_KEYS: Final = 150
@@ -26,6 +28,7 @@ SLICE_KEYS: Final = 150
 
 _LEASE: Final = struct.Struct(">QQQ")
 """Session, time to live in ms and deadline in log time. Either the first or the others are 0."""
+_GRACES_AT: Final = _LEASE.size + 16
 _END: Final = b"\x03"
 _REMOVE: Final = b"\x04"
 
@@ -86,7 +89,7 @@ def renew(ctx: Context, number: int) -> bool:
         return False
     session, ttl_ms, _ = _LEASE.unpack_from(row)
     if not session:
-        ctx.disarm(row[_LEASE.size :])
+        ctx.disarm(row[_LEASE.size : _GRACES_AT])
         ctx.table(LEASES).put(lease, _row(ctx, lease, ttl_ms))
     return True
 
@@ -103,7 +106,7 @@ def revoke(ctx: Context, number: int) -> bool:
         if ctx.alive(session):
             ctx.unhold(session)
     else:
-        ctx.disarm(row[_LEASE.size :])
+        ctx.disarm(row[_LEASE.size : _GRACES_AT])
     _end(ctx, lease)
     return True
 
@@ -125,11 +128,26 @@ def _remove_entries(ctx: Context, lease: bytes) -> bool:
     return len(keys) < SLICE_KEYS
 
 
+def _give_grace(ctx: Context, lease: bytes) -> bool:
+    """Moves the deadline of a lease whose timer has fired, if it gets a grace. Returns whether it did."""
+    row = ctx.table(LEASES).get(lease)
+    if row is None:
+        return False
+    _, ttl_ms, deadline_ms = _LEASE.unpack_from(row)
+    graces = row[_GRACES_AT:]
+    deadline_ms = graced_deadline_ms(ctx, ttl_ms, deadline_ms, len(graces))
+    if deadline_ms:
+        handle = ctx.arm(deadline_ms, _END + lease)
+        ctx.table(LEASES).put(lease, _LEASE.pack(0, ttl_ms, deadline_ms) + handle + graces + b"\x00")
+    return deadline_ms > 0
+
+
 def timer(ctx: Context, payload: bytes) -> None:
     """Handles a timer armed here."""
     lease = payload[1:]
     if payload[:1] == _END:
-        _end(ctx, lease)
+        if not _give_grace(ctx, lease):
+            _end(ctx, lease)
     elif not _remove_entries(ctx, lease):
         ctx.arm(0, payload)
 

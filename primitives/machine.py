@@ -118,13 +118,16 @@ class View(ABC):
 class Context(View):
     """What a command, a timer or the end of a session may do. If it fails, all its changes are undone."""
 
-    __slots__ = ("sequence", "session")
+    __slots__ = ("sequence", "served_ms", "session")
 
     session: int
     """The number that the session of this command has in the partition's slot; 0 in timers and internal
     operations."""
     sequence: int
     """The command's number within its session and slot; 0 in timers and internal operations."""
+    served_ms: int
+    """In timers: for how long the group's leader has served without an outage. Below 0 if it does not say, as
+    below level 9."""
 
     @abstractmethod
     def table(self, number: int) -> Table:

@@ -277,6 +277,9 @@ class Fire(NamedTuple):
     """Fires at most ``count`` timers due at the entry's log time, in order of (deadline, creation)."""
 
     count: int  # type: ignore[assignment]  # hides tuple.count, which records do not need
+    served_ms: int = -1
+    """For how long the leader has served without an outage; see ``lease_grace.py``. Below level 9 it is -1,
+    and not in the record."""
 
 
 class Marker(NamedTuple):
@@ -501,7 +504,8 @@ def encode_close(record: Close) -> bytes:
 
 def encode_fire(record: Fire) -> bytes:
     """Encodes the record that fires due timers."""
-    return FIRE_RECORD.pack(Kind.FIRE, record.count)
+    data = FIRE_RECORD.pack(Kind.FIRE, record.count)
+    return data if record.served_ms < 0 else data + U64.pack(record.served_ms)
 
 
 def encode_marker(record: Marker) -> bytes:
@@ -678,6 +682,13 @@ def decode_record(data: bytes) -> Record:
         raise BadRecord(f"not a record of kind {kind}: {error}") from error
 
 
+def _decode_fire(data: bytes) -> Fire:
+    _, count = FIRE_RECORD.unpack_from(data)
+    if len(data) == FIRE_RECORD.size:
+        return Fire(count)
+    return Fire(count, *U64.unpack(data[FIRE_RECORD.size :]))
+
+
 def _decode_open(data: bytes) -> Open:
     _, slot, pslot, prevision, partition, type_, asked = OPEN_HEADER.unpack_from(data)
     return Open(slot, PrimitiveId(pslot, prevision), partition, type_, asked, data[OPEN_HEADER.size :])
@@ -728,7 +739,7 @@ _DECODERS: Final[dict[int, Callable[[bytes], Record]]] = {
     Kind.END_SESSION: _decode_end_session,
     Kind.EXPIRE: lambda data: Expire(*SESSION_RECORD.unpack(data)[1:]),
     Kind.CLOSE: lambda data: Close(*SESSION_RECORD.unpack(data)[1:]),
-    Kind.FIRE: lambda data: Fire(*FIRE_RECORD.unpack(data)[1:]),
+    Kind.FIRE: _decode_fire,
     Kind.MARKER: lambda data: Marker(data[1:]),
     Kind.OPEN: _decode_open,
     Kind.INTERNAL: _decode_internal,

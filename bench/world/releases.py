@@ -14,7 +14,7 @@ from quorate.primitives.codec import unpack
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.layout import HOST_ID, PREFIX, HostTable
-from quorate.primitives.host.levels import LEVEL_OF_SUCCESSION
+from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES, LEVEL_OF_SUCCESSION
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.ids import GROUP_SLOT, NodeId
 from quorate.primitives.records import (
@@ -127,6 +127,8 @@ def level_of_record(data: bytes) -> int:
         return max(_level_of_command(record.type, record.op, args) for args in record.args)
     if isinstance(record, Open):
         return OPERATIONS[record.type].level
+    if isinstance(record, Fire) and record.served_ms >= 0:
+        return LEVEL_OF_LARGE_KEY_SPACES
     if isinstance(record, Fire) and record.count & FIXED_REVISIONS:
         return _LEVEL_OF_MACHINES
     if isinstance(record, FinishDeletion) and record.highest:

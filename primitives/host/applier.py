@@ -36,7 +36,12 @@ from quorate.primitives.host.layout import (
     after,
     host_prefix,
 )
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS, LEVEL_OF_SUCCESSION, Levels
+from quorate.primitives.host.levels import (
+    LEVEL_OF_HOLDS,
+    LEVEL_OF_LARGE_KEY_SPACES,
+    LEVEL_OF_SUCCESSION,
+    Levels,
+)
 from quorate.primitives.host.moves import FROZEN, Moves
 from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS, Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import DueTimer, Frozen, Slots
@@ -79,7 +84,10 @@ from quorate.primitives.records import (
 
 TIMERS_A_FIRE_MAX: Final = 1000
 ROWS_A_FIRE_MAX: Final = 4000
-"""After about this many rows, the remaining due timers wait for the next FIRE."""
+"""After about this many rows, the remaining due timers wait for the next FIRE. From level 9 on, after half as
+many."""
+ROWS_A_TIMER: Final = 3
+"""To find and remove a timer takes about as long as to write this many rows."""
 INCARNATION_SHIFT: Final = 48
 """The upper 15 of a revision's 63 bits are the cluster's incarnation. It rises as revisions skip some."""
 
@@ -163,6 +171,8 @@ class Applier:
         """The log time of the last applied entry."""
         self.fired = self.fired_rows = 0
         """The number of timers that the last FIRE fired, and the rows that they wrote. Not replicated."""
+        self.timer_rows = 0
+        """The cost in rows of all timers since this state was opened. Not replicated."""
         self._owned: Final = slots.epochs
         self._timers: Final = slots.timers
         self._sessions: Final = SessionTable(self._tables, rows, limits.sessions_max, slots.sessions)
@@ -239,6 +249,11 @@ class Applier:
         """The log time at which the next timer is due; 0 if one is due now, None if there is none."""
         first_ms = self._slots.first_ms()
         return first_ms if first_ms is None or first_ms > self.log_time_ms else 0
+
+    @property
+    def fired_cost(self) -> int:
+        """The cost in rows of the timers that the last FIRE fired. Not replicated."""
+        return self.fired_rows + ROWS_A_TIMER * self.fired
 
     @property
     def has_compared(self) -> bool:
@@ -605,13 +620,15 @@ class Applier:
     def _fire(self, record: Fire) -> bytes:
         fired = written = 0
         context = self._context
+        context.served_ms = record.served_ms
         is_fixed, count = record.count & FIXED_REVISIONS, record.count & ~FIXED_REVISIONS
         last_revision = Revision(context.revision + max(count, 1) - 1)
         timers = self._slots.due(self.log_time_ms, min(count, TIMERS_A_FIRE_MAX))
         if is_fixed:
             timers.sort(key=_is_timer_apart)
+        rows_max = ROWS_A_FIRE_MAX // 2 if context.level >= LEVEL_OF_LARGE_KEY_SPACES else ROWS_A_FIRE_MAX
         for _, handle, slot in timers:
-            if written > ROWS_A_FIRE_MAX:
+            if written > rows_max:
                 break
             self._tables.begin()
             context.enter(self._slots.moved.get(slot))
@@ -634,6 +651,7 @@ class Applier:
         if is_fixed:
             context.revision = last_revision
         self.fired, self.fired_rows = fired, written
+        self.timer_rows += self.fired_cost
         return encode_answer(Code.OK, self._context.revision, U32.pack(fired))
 
     def _fire_host(self, payload: bytes) -> None:

@@ -119,6 +119,7 @@ class HostContext(CatalogContext):
         self.log_time_ms = 0
         self.session = 0
         self.sequence = 0
+        self.served_ms = -1
         self.is_deferred = False
         """Whether :meth:`defer` was called."""
         self.at_once = False

@@ -426,7 +426,7 @@ class Engine:
             return
         if ticks > PAUSE_TICKS:
             for driver in self.groups.values():
-                driver.leases.paused(ticks * self.settings.tick_ms)
+                driver.paused(now_ms, ticks * self.settings.tick_ms)
         self.journal.tick(now_ms, is_disk_full=bool(self.disk.shortage))
         counted = min(ticks, TICKS_A_ROUND_MAX)
         self._elections.tick(now_ms, counted)

@@ -44,6 +44,8 @@ ENTRY_COST: Final = 64
 """What applying an entry costs at least, counted as bytes of commands."""
 ENTRY_COST_MAX: Final = 8192
 """What an entry costs at most: large values take little time."""
+TIMER_ROW_COST: Final = 32
+"""What each row costs that a timer writes: a record of a few bytes may fire a thousand timers."""
 _LOST: Final = encode_answer(Code.LOST, 0)
 _SESSION_LOST: Final = encode_answer(Code.SESSION_LOST, 0)
 
@@ -205,7 +207,9 @@ class Applying:
                 self.has_moved = True
             del entries[0]
             if entry.kind == EntryKind.NORMAL:
+                timer_rows = self.applier.timer_rows
                 self._apply_entry(entry, now_ms, out)
+                budget -= TIMER_ROW_COST * (self.applier.timer_rows - timer_rows)
                 out.answer_early()
             elif entry.kind != EntryKind.EMPTY:
                 membership = self._membership(entry)

@@ -12,7 +12,7 @@ from collections.abc import Container, Sequence
 from typing import Final
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.levels import LEVEL, Levels
+from quorate.primitives.host.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES, Levels
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.primitives.records import (
     FIXED_REVISIONS,
@@ -42,9 +42,11 @@ from quorate.shards.group.leadership import Leadership
 from quorate.shards.group.leases import LeaderLeases
 from quorate.shards.group.reads import Reads
 from quorate.shards.group.timers import (
+    OUTAGE_MS,
     TIMERS_AT_FIRST,
     LogTime,
     TimerTurns,
+    Uptime,
     last_log_time_ms,
     last_timed,
     next_timer_limit,
@@ -94,6 +96,7 @@ class GroupDriver:
         self.log: Final[LogReader] = store.log(self.group)
         self._written: Index = self.log.last_index()
         self._log_time = LogTime()
+        self._uptime: Final = Uptime()
         self._log_times: Final = store.log_times
         self._last_timed: tuple[Term, Index] | None = None
         """Term and index of the last entry in the log that carries a log time; None: it must be looked up."""
@@ -155,6 +158,12 @@ class GroupDriver:
         elif now_ms < self.preferred_until_ms and replica.role == Role.FOLLOWER and not replica.leader:
             replica.campaign()
         replica.tick(number)
+
+    def paused(self, now_ms: int, gap_ms: int) -> None:
+        """Handles a pause of the process, in which clients could not renew their leases."""
+        self.leases.paused(gap_ms)
+        if gap_ms >= OUTAGE_MS:
+            self._uptime.resumed(now_ms)
 
     def peer_down(self, node: NodeId, present: Container[NodeId]) -> bool:
         """Handles the loss of a connection. Returns whether this group has something to do because of it: one
@@ -231,6 +240,8 @@ class GroupDriver:
         if (replica.term if replica.role == Role.LEADER else 0) != self.leadership.term:
             self._role_changed(now_ms, out)
         if self.leadership.term:
+            holds_requests = bool(self.intake.held.slots)
+            self._uptime.check(now_ms, self.applying.applied, self._written, holds_requests=holds_requests)
             if not stalled:
                 self._propose_expiries(now_ms)
             if self.intake.has_expected_values and not stalled and self.applied_inherited:
@@ -325,7 +336,9 @@ class GroupDriver:
         is_due = deadline_ms is not None and deadline_ms <= self._log_time.now_ms(now_ms)
         if is_due and not applying.firing and (not self._has_due_timers or self._turns.ask(self.group)):
             applying.firing = True
-            fire = Fire(self._timer_limit | (FIXED_REVISIONS if self.applier.has_compared else 0))
+            count = self._timer_limit | (FIXED_REVISIONS if self.applier.has_compared else 0)
+            has_grace = self._levels.of_entries >= LEVEL_OF_LARGE_KEY_SPACES
+            fire = Fire(count, now_ms - self._uptime.since_ms if has_grace else -1)
             self.intake.proposals.add(encode_fire(fire), fire, NO_REPLY)
         for number in self.leases.expired(now_ms) if self.leases.is_due(now_ms) else ():
             session = self.applier.session(number)
@@ -354,6 +367,7 @@ class GroupDriver:
         )
         self._log_time.elected(now_ms, self.log.term(previous) if previous else Term(0), log_ms)
         replica.clock = self._log_time.now_ms(now_ms)
+        self._uptime.resumed(now_ms)
         self.leases.elected(now_ms, self.applier.sessions)
         for number in self.applier.closing:
             self.leases.closing(now_ms, number)
@@ -457,7 +471,7 @@ class GroupDriver:
 
     def _fired(self) -> None:
         applier = self.applier
-        self._timer_limit = next_timer_limit(self._timer_limit, applier.fired, applier.fired_rows)
+        self._timer_limit = next_timer_limit(self._timer_limit, applier.fired, applier.fired_cost)
         deadline_ms = applier.next_deadline_ms
         self._has_due_timers = deadline_ms is not None and deadline_ms <= applier.log_time_ms
 

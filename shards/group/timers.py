@@ -18,6 +18,8 @@ TIMERS_AT_FIRST: Final = 100
 TIMERS_MAX: Final = 1000
 ROWS_WANTED: Final = 1000
 """Rows that one record of expired timers should write, about: some milliseconds on each replica."""
+OUTAGE_MS: Final = 1000
+"""A leader that is paused or applies nothing for this long has had an outage."""
 _SCAN_BYTES: Final = 1 << 16
 
 
@@ -93,6 +95,31 @@ class LogTime:
     def reached_ms(self, log_time_ms: int) -> int:
         """On a leader: the monotonic time at which the log time is ``log_time_ms``."""
         return log_time_ms - self._base_ms + self._elected_ms
+
+
+class Uptime:
+    """Since when a leader has served without an outage. Leases get a grace after one, see
+    ``primitives/lease_grace.py``. All times are monotonic."""
+
+    __slots__ = ("_applied", "_progress_ms", "since_ms")
+
+    def __init__(self) -> None:
+        self.since_ms = 0
+        self._progress_ms = 0
+        """When the leader last applied an entry, or had none to wait for."""
+        self._applied = Index(0)
+
+    def resumed(self, now_ms: int) -> None:
+        """The replica was elected, or goes on after a pause."""
+        self.since_ms = self._progress_ms = now_ms
+
+    def check(self, now_ms: int, applied: Index, written: Index, *, holds_requests: bool) -> None:
+        """Call it in each round of the group. The outage lasts while entries are not applied, or while the
+        leader holds requests for slots that move."""
+        if not holds_requests and (applied != self._applied or applied >= written):
+            self._applied, self._progress_ms = applied, now_ms
+        elif now_ms - self._progress_ms >= OUTAGE_MS:
+            self.since_ms = now_ms
 
 
 class TimerTurns:
