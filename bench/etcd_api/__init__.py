@@ -1,1 +1,1 @@
-"""Compares the etcd API of a Quorate node with a real etcd, request by request."""
+"""Compares the port for etcd with a real etcd: single requests, and trials of size, crowd and outage."""

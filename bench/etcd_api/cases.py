@@ -133,9 +133,9 @@ def dialogue(revision: int) -> Iterator[tuple[Fields, int]]:
     """Requests on a stream of watches, each with the number of its answers. ``revision``: the present one,
     and 12 is the oldest that can be read."""
     yield {"create_request": {"key": b"w", "range_end": b"x"}}, 1
+    yield {"progress_request": {}}, 1
     yield {"create_request": {"key": b"w", "start_revision": 5}}, 2  # It is compacted.
     yield {"create_request": {"key": b"w", "start_revision": revision + 1000}}, 1
-    yield {"progress_request": {}}, 1
     yield {"create_request": {"key": b"w", "watch_id": 2}}, 1  # There is one with this number.
     yield {"create_request": {"key": b"w", "range_end": b"a"}}, 1
     yield {"cancel_request": {"watch_id": 0}}, 1

@@ -1,4 +1,4 @@
-"""A plain client of etcd's gRPC interface: one call at a time on a connection, and nothing hidden."""
+"""A plain client of etcd's gRPC interface: it has no threads, and retries nothing."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import math
 import select
 import socket
 import ssl
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from types import TracebackType
 from typing import Final, NamedTuple, Self
 from urllib.parse import unquote
@@ -15,8 +15,10 @@ from weakref import WeakValueDictionary
 import h2.config
 import h2.connection
 import h2.events
+import h2.settings
 
 _READ_BYTES: Final = 1 << 16
+_WIDE_WINDOW_BYTES: Final = 1 << 30
 
 
 class Answer(NamedTuple):
@@ -49,7 +51,14 @@ class Connection:
             h2.config.H2Configuration(client_side=True, header_encoding=None)
         )
         self._streams: Final[WeakValueDictionary[int, Stream]] = WeakValueDictionary()
+        self._seconds: Final = seconds
         self._http.initiate_connection()
+        self._push()
+
+    def widen(self) -> None:
+        """Lets the server send without waiting for this client, as gRPC's own clients do on a fast link."""
+        self._http.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: _WIDE_WINDOW_BYTES})
+        self._http.increment_flow_control_window(_WIDE_WINDOW_BYTES)
         self._push()
 
     def __enter__(self) -> Self:
@@ -61,15 +70,24 @@ class Connection:
         self._socket.close()
 
     def _push(self) -> None:
-        self._socket.sendall(self._http.data_to_send())
+        """Sends what is due. It reads while it cannot send, since the server may be waiting for that."""
+        while unsent := memoryview(self._http.data_to_send()):
+            while unsent:
+                readable, writable, _ = select.select([self._socket], [self._socket], [], self._seconds)
+                if writable:
+                    unsent = unsent[self._socket.send(unsent) :]
+                elif readable:
+                    self._read()
+                else:
+                    raise TimeoutError("the server does not read")
 
-    def begin(self, path: str) -> Stream:
+    def begin(self, path: str, metadata: Mapping[str, str] | None = None) -> Stream:
         """Begins a call."""
         stream = self._http.get_next_available_stream_id()
         self._http.send_headers(stream, [
             (":method", "POST"), (":scheme", "http"), (":path", path), (":authority", self._authority),
             ("content-type", "application/grpc"), ("te", "trailers"),
-            *([("token", self._token)] if self._token else ()),
+            *([("token", self._token)] if self._token else ()), *(metadata or {}).items(),
         ])  # fmt: skip
         begun = self._streams[stream] = Stream(self, stream)
         return begun
@@ -84,13 +102,15 @@ class Connection:
     # --- For streams ----------------------------------------------------------------------------------
 
     def send(self, stream: int, data: bytes, *, is_end: bool) -> None:
-        """Sends data, at the pace that the server allows."""
-        while data or is_end:
-            size = min(self._http.local_flow_control_window(stream), self._http.max_outbound_frame_size)
-            part, data = data[:size], data[size:]
-            if part or not data:
-                self._http.send_data(stream, part, end_stream=is_end and not data)
-                is_end = is_end and bool(data)
+        """Sends data, at the pace that the server allows. Stops if the server ends the call."""
+        rest, call = memoryview(data), self._streams[stream]
+        while (rest or is_end) and not call.has_ended:
+            window = max(self._http.local_flow_control_window(stream), 0)
+            size = min(window, self._http.max_outbound_frame_size)
+            part, rest = rest[:size], rest[size:]
+            if part or not rest:
+                self._http.send_data(stream, bytes(part), end_stream=is_end and not rest)
+                is_end = is_end and bool(rest)
                 self._push()
             else:
                 self.receive()
@@ -102,15 +122,16 @@ class Connection:
     def receive(self) -> None:
         """Waits for the next events, and gives each to its stream, whichever one is being read. Raises
         TimeoutError, and ConnectionError if the server is gone."""
+        self._read()
+        self._push()
+
+    def _read(self) -> None:
         data = self._socket.recv(_READ_BYTES)
         if not data:
             raise ConnectionError("the server has closed the connection")
-        events = self._http.receive_data(data)
-        for event in events:
+        for event in self._http.receive_data(data):
             if isinstance(event, h2.events.DataReceived) and event.flow_controlled_length:
                 self._http.acknowledge_received_data(event.flow_controlled_length, event.stream_id)
-        self._push()
-        for event in events:
             if isinstance(event, h2.events.ConnectionTerminated):
                 raise ConnectionError("the server has ended the connection")
             stream = self._streams.get(getattr(event, "stream_id", 0))
@@ -124,8 +145,8 @@ class Stream:
     def __init__(self, connection: Connection, number: int) -> None:
         self._connection: Final = connection
         self._number: Final = number
-        self._data = b""
-        self._has_ended = False
+        self._data: Final = bytearray()
+        self.has_ended = False
         self.status = -1
         self.text = ""
 
@@ -134,18 +155,26 @@ class Stream:
         data = b"\x00" + len(message).to_bytes(4, "big") + message
         self._connection.send(self._number, data, is_end=is_end)
 
+    def end(self) -> None:
+        """Tells the server that no more messages follow."""
+        self._connection.send(self._number, b"", is_end=True)
+
+    def arrived(self) -> Iterator[bytes]:
+        """Takes the messages that have arrived, without waiting for others."""
+        data = self._data
+        while len(data) >= 5 and len(data) >= (end := 5 + int.from_bytes(data[1:5], "big")):
+            message = bytes(data[5:end])
+            del data[:end]
+            yield message
+
     def messages(
         self, silent_s: float = math.inf, when_silent: Callable[[], object] | None = None
     ) -> Iterator[bytes]:
         """The messages of the server, until the call ends. Whenever none comes for ``silent_s`` seconds,
         ``when_silent`` is called."""
         while True:
-            while len(self._data) >= 5 and len(self._data) >= (
-                end := 5 + int.from_bytes(self._data[1:5], "big")
-            ):
-                message, self._data = self._data[5:end], self._data[end:]
-                yield message
-            if self._has_ended:
+            yield from self.arrived()
+            if self.has_ended:
                 return
             while when_silent is not None and self._connection.is_silent(silent_s):
                 when_silent()
@@ -154,11 +183,11 @@ class Stream:
     def take(self, event: h2.events.Event) -> None:
         """Takes an event of this stream."""
         if isinstance(event, h2.events.DataReceived):
-            self._data += event.data or b""
+            self._data.extend(event.data or b"")
         elif isinstance(event, (h2.events.ResponseReceived, h2.events.TrailersReceived)):
             headers = dict(event.headers or ())
             if b"grpc-status" in headers:
                 self.status = int(headers[b"grpc-status"])
                 self.text = unquote(headers.get(b"grpc-message", b"").decode())
         elif isinstance(event, (h2.events.StreamEnded, h2.events.StreamReset)):
-            self._has_ended = True
+            self.has_ended = True

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from functools import partial
+from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.bench.etcd_api.cases import cases, dialogue
@@ -15,7 +16,8 @@ from quorate.shards.etcd.messages import Fields, encode
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 DIALOGUE: Final = "Dialogue"
 """In place of a message's name: several watches on one stream, see :func:`dialogue`."""
-SETTLE_S: Final = 0.3
+SETTLE_S: Final = 0.05
+"""After so long a silence, a watch asks for its progress."""
 WATCH_EACH: Final = 25
 """So many requests lie between two watches."""
 _UNDEFINED: Final = ("cluster_id", "member_id", "raft_term")
@@ -40,6 +42,20 @@ def plain(message: Any) -> Any:
     return [plain(one) for one in message] if isinstance(message, list) else message
 
 
+def narrowed(expected: Any, got: Any) -> tuple[str, Any, Any]:
+    """The smallest part that has all differences of two answers: its path, and its value in each."""
+    places: Iterable[Any] = ()
+    if isinstance(expected, dict) and isinstance(got, dict) and expected.keys() == got.keys():
+        places = expected
+    elif isinstance(expected, list) and isinstance(got, list) and len(expected) == len(got):
+        places = range(len(expected))
+    differing = [place for place in places if expected[place] != got[place]]
+    if len(differing) != 1:
+        return "", expected, got
+    path, expected, got = narrowed(expected[differing[0]], got[differing[0]])
+    return f"[{differing[0]!r}]{path}", expected, got
+
+
 def ask(server: Connection, request: Request) -> Any:
     """A server's answer to a request: what it says, or code and text of its refusal."""
     status, text, data = server.call(request.path, request.encode())
@@ -55,7 +71,7 @@ def ask(server: Connection, request: Request) -> Any:
 
 def watch(server: Connection, request: Fields, revision: int) -> Any:
     """The events of a watch up to a revision, and how it ended. Servers do not tell progress while a watch
-    is behind, and releases of etcd before 3.5.8 tell it too early. So it asks when nothing more comes."""
+    is behind. So it asks whenever nothing more comes."""
     stream = server.begin(WATCH)
     stream.send(encode("WatchRequest", {"create_request": request}))
     events: list[Any] = []
@@ -84,7 +100,10 @@ def converse(server: Connection, steps: Iterable[tuple[Fields, int]]) -> Any:
     for request, count in steps:
         last = request
         stream.send(encode("WatchRequest", request))
-        found += [plain(fields_of("WatchResponse", next(answers))) for _ in range(count)]
+        told = (plain(fields_of("WatchResponse", answer)) for answer in answers)
+        if "progress_request" not in request:  # A slow server also answers the repeated requests.
+            told = (one for one in told if one.get("watch_id") != -1 or one.get("canceled"))
+        found += islice(told, count)
     return found
 
 

@@ -1,24 +1,36 @@
-"""Keeps what a server was asked and has answered, so that others can be compared with it later."""
+"""Keeps what etcd has answered, so that a node can be compared with it where there is no etcd."""
 
 from __future__ import annotations
 
 import gzip
 from ast import literal_eval
-from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from quorate.bench.etcd_api.comparing import Exchanged
 from quorate.bench.etcd_api.requests import Request
+from quorate.bench.etcd_api.trials import Result
 
 
-def save(path: Path, seen: Iterable[Exchanged]) -> None:
-    """Writes a compressed file with a line for each request and its answer."""
-    lines = [repr((tuple(one.request), one.revision, one.answer)) for one in seen]
-    path.write_bytes(gzip.compress("\n".join(lines).encode(), mtime=0))
+class Recording(NamedTuple):
+    """A conversation with a new server, and then the short form of trials."""
+
+    seed: int
+    exchanges: list[Exchanged]
+    results: list[Result]
 
 
-def load(path: Path) -> Iterator[Exchanged]:
+def save(path: Path, recording: Recording) -> None:
+    """Writes a compressed file of Python's literals."""
+    exchanges = [(tuple(one.request), one.revision, one.answer) for one in recording.exchanges]
+    text = repr((recording.seed, exchanges, [tuple(result) for result in recording.results]))
+    path.write_bytes(gzip.compress(text.encode(), mtime=0))
+
+
+def load(path: Path) -> Recording:
     """Reads such a file."""
-    for line in gzip.decompress(path.read_bytes()).decode().splitlines():
-        request, revision, answer = literal_eval(line)
-        yield Exchanged(Request(*request), revision, answer)
+    seed, exchanges, results = literal_eval(gzip.decompress(path.read_bytes()).decode())
+    return Recording(
+        seed, [Exchanged(Request(*request), revision, answer) for request, revision, answer in exchanges],
+        [Result(*result) for result in results],
+    )  # fmt: skip

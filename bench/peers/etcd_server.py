@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+import subprocess
 from pathlib import Path
 from typing import Final
 
+from quorate.bench.peers.installing import NATIVE
 from quorate.bench.peers.serving import (
     CountingServers,
     Servers,
@@ -19,6 +21,8 @@ from quorate.bench.peers.serving import (
 )
 
 GO_MODULE: Final = Path(__file__).parent / "native" / "etcd" / "go.mod"
+MEMBER: Final = Path(__file__).parent / "native" / "etcd-member"
+"""A program in Go that is a server of etcd 3.6."""
 SYNCS: Final = re.compile(
     r"^etcd_disk_(?:wal_fsync|backend_commit)_duration_seconds_count (\S+)$", re.MULTILINE
 )
@@ -38,6 +42,18 @@ def start_etcd(directory: Path, nodes: int) -> Servers:
     servers.wait(lambda: all(map(etcd_serves, servers.addresses)))
     servers.keep()
     return servers
+
+
+def build_member() -> Path:
+    """Builds the server of etcd 3.6 beside the load generators, unless it is up to date. Raises
+    RuntimeError."""
+    go, program = find_program("go"), NATIVE / "etcd-member"
+    if go is None:
+        raise RuntimeError("etcd 3.6 is built with Go, which is not installed")
+    built = subprocess.run([go, "build", "-buildvcs=false", "-o", program, "."], cwd=MEMBER, check=False)
+    if built.returncode:
+        raise RuntimeError(f"`go build` failed in {MEMBER}")
+    return program
 
 
 def command(names: list[str], clients: list[int], peers: list[int], number: int, data: Path) -> list[str]:

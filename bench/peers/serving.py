@@ -77,6 +77,10 @@ class Servers:
             self.stop()
             raise RuntimeError(f"{name} cannot be started: {error}") from error
 
+    def restart(self, name: str) -> None:
+        """Starts a server again that has ended."""
+        self._spawn(name)
+
     def _spawn(self, name: str) -> None:
         command, environment = self._commands[name]
         with self._log(name).open("ab") as log:
@@ -86,6 +90,12 @@ class Servers:
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
                 cwd=self.directory, process_group=0,
             )  # fmt: skip
+
+    def send_signal(self, name: str, number: signal.Signals) -> None:
+        """Sends a signal to a server, unless it has ended. After SIGKILL, waits until it has."""
+        self._processes[name].send_signal(number)
+        if number == signal.SIGKILL:
+            self._processes[name].wait()
 
     def keep(self) -> None:
         """Restarts servers that are killed by SIGKILL from now on."""

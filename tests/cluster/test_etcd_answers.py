@@ -1,6 +1,6 @@
 """A node answers as a real etcd has answered.
 
-``tests/fixtures/etcd_answers.gz`` has the answers of etcd 3.4.23, from
+``tests/fixtures/etcd_answers.gz`` has the answers of etcd 3.6.17, from
 ``python -m quorate.bench.etcd_api --record tests/fixtures/etcd_answers.gz --requests 800``.
 """
 
@@ -28,7 +28,7 @@ def test_every_field_of_every_answer_is_that_of_etcd(tmp_path: Path) -> None:
     node = NodeProcess([*options, "--etcd", address], tmp_path / "n1.log")
     try:
         node.wait_until_ready()
-        seen = list(load(ROOT / "tests" / "fixtures" / "etcd_answers.gz"))
+        seen = load(ROOT / "tests" / "fixtures" / "etcd_answers.gz").exchanges
         assert len(seen) > 800
         with Connection(address, GUARD_S) as client:
             assert list(compare(seen, client)) == []
