@@ -32,7 +32,9 @@ from quorate.primitives.etcd_steps import EtcdRelation as EtcdRelation
 from quorate.primitives.etcd_steps import EtcdTarget as EtcdTarget
 from quorate.primitives.etcd_steps import EtcdTransaction as EtcdTransaction
 from quorate.primitives.etcd_watch import EVENTS, EtcdChanges
+from quorate.primitives.gathering import beforehand
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, check_revision
+from quorate.primitives.lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
 from quorate.primitives.limits import REQUEST_BYTES_MAX
 from quorate.primitives.records import U64
 from quorate.primitives.watch import BUFFER_BYTES
@@ -237,7 +239,11 @@ class Etcd(WatchedHandle):
         if ttl < 1:
             raise ValueError(f"ttl is at least 1 second, not {ttl}")
         args = [_lease(lease), check_int64(ttl, "ttl")]
-        answer = await self._port.command(self._ref, Op.GRANT, args)
+        command = partial(self._port.command, self._ref)
+        if self._port.gathering.step is None:
+            answer = await grant_etcd_lease(command, partial(ask, self._port, self._ref), lease, ttl)
+        else:
+            answer = await command(Op.GRANT, args)
         if answer.code != Code.OK:
             raise CommandRefused(Refusal.LEASE_EXISTS)
         return int(_SIGNED.unpack_from(answer.result, U64.size)[0])
@@ -248,8 +254,13 @@ class Etcd(WatchedHandle):
         return bool(_SIGNED.unpack_from(answer.result, U64.size)[0])
 
     async def revoke(self, lease: int) -> bool:
-        """Ends the lease and removes its entries. Returns False if it had ended."""
-        return (await self._port.command(self._ref, Op.REVOKE, [_lease(lease)])).code == Code.OK
+        """Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
+        several. Returns False if it had ended."""
+        answer = await self._port.command(self._ref, Op.REVOKE, [_lease(lease)])
+        if not is_whole(answer):
+            query = partial(ask, self._port, self._ref)
+            await beforehand(self._port, partial(wait_for_etcd_lease, query, lease))
+        return answer.code == Code.OK
 
     async def lease(self, lease: int, *, read: ReadLevel | None = None) -> EtcdLease | None:
         """Returns how long the lease lasts, or None if it has ended."""

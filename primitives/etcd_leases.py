@@ -15,10 +15,13 @@ from typing import Final
 
 from quorate.primitives import etcd_revisions
 from quorate.primitives.etcd_steps import END, HEAD, REMOVED_PART
+from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.kv_leases import revoked
 from quorate.primitives.kv_versions import ATTACHED, claim, delete, find
 from quorate.primitives.lease_grace import graced_deadline_ms
-from quorate.primitives.limits import ROWS_A_COMMAND_MAX
+from quorate.primitives.limits import PAGE_BYTES_MAX, ROWS_A_COMMAND_MAX
 from quorate.primitives.machine import Context, View
+from quorate.primitives.pages import encode_page
 from quorate.primitives.watch import EventKind
 
 LEASES: Final = 6
@@ -26,6 +29,8 @@ LEASES: Final = 6
 KEYS_MAX: Final = (ROWS_A_COMMAND_MAX - 20) // 4
 """Entries that a command removes: each touches up to four rows."""
 TTL_S_MAX: Final = 9_000_000_000
+PASSED_MAX: Final = 1000
+"""Entries of removed ranges that a page of a lease's keys passes."""
 
 _ID: Final = struct.Struct(">q")
 _LEASE: Final = struct.Struct(">QQ16s")
@@ -60,13 +65,26 @@ def times(view: View, number: int) -> tuple[int, int] | None:
     return ttl_s, min(ttl_s, max(0, deadline_ms - view.log_time_ms) // 1000)
 
 
-def keys(view: View, number: int, after: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Iterates over the keys of the lease's entries that follow the key ``after`` (empty: all), each with
-    nothing."""
+def page_of_keys(view: View, number: int, after: bytes, rows_max: int) -> bytes:
+    """Encodes a page of the keys of the lease's entries that follow the key ``after`` (empty: all).
+
+    Entries of a removed range stay attached until timers have moved them. From level 9 on, a page that meets
+    many of them ends early, perhaps without a key, and says that more follow."""
     lease = _ID.pack(number)
+    found: list[tuple[bytes, bytes]] = []
+    size = passed = 0
     for at, _ in view.view(ATTACHED).scan(lease + (after + b"\x00" if after else b""), _following(lease)):
-        if find(view, at[8:]) is not None:
-            yield at[8:], b""
+        key = at[8:]
+        if find(view, key) is None:
+            passed += 1
+            if passed > PASSED_MAX and view.level >= LEVEL_OF_LARGE_KEY_SPACES:
+                return b"\x01" + encode_page(found, rows_max, PAGE_BYTES_MAX)[1:]
+            continue
+        found.append((key, b""))
+        size += len(key)
+        if len(found) > rows_max or size > PAGE_BYTES_MAX:
+            break
+    return encode_page(found, rows_max, PAGE_BYTES_MAX)
 
 
 def ids(view: View, after: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -112,19 +130,18 @@ def renew(ctx: Context, number: int) -> int:
     return ttl_s
 
 
-def revoke(ctx: Context, number: int) -> bool:
-    """Ends the lease. Returns False if it had ended."""
+def revoke(ctx: Context, number: int) -> bytes | None:
+    """Ends the lease. Returns what ``kv_leases.revoked`` does, or None if it had ended."""
     lease = _ID.pack(number)
     found = _find(ctx, lease)
     if found is None:
-        return False
+        return None
     ctx.disarm(found[2])
-    _end(ctx, lease)
-    return True
+    return revoked(ctx, is_whole=_end(ctx, lease))
 
 
-def _end(ctx: Context, lease: bytes) -> None:
-    """Removes a slice of the lease's entries, at one revision."""
+def _end(ctx: Context, lease: bytes) -> bool:
+    """Removes a slice of the lease's entries, at one revision. Returns whether none is left."""
     attached = ctx.table(ATTACHED).scan(lease, _following(lease))
     found = [at[8:] for at, _ in islice(attached, KEYS_MAX + 1)]
     rows = [(key, row) for key in found[:KEYS_MAX] if (row := claim(ctx, key)) is not None]
@@ -139,8 +156,9 @@ def _end(ctx: Context, lease: bytes) -> None:
     if len(found) > KEYS_MAX:
         ctx.table(LEASES).put(lease, _ENDED)
         ctx.arm(0, _REMOVE + lease)
-    else:
-        ctx.table(LEASES).delete(lease)
+        return False
+    ctx.table(LEASES).delete(lease)
+    return True
 
 
 def timer(ctx: Context, payload: bytes) -> None:

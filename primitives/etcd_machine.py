@@ -55,7 +55,8 @@ class Op:
     """``[lease, ttl]``: a new lease, for so many seconds. 0: the machine chooses the id. Answers it, 8 bytes.
     CONDITION: the lease exists."""
     REVOKE: Final = 4
-    """``[lease]``: ends it and removes its entries. CONDITION: it has ended."""
+    """``[lease]``: ends it and removes its entries, many of them in slices. Answers ``kv_leases.WHOLE`` or
+    nothing. CONDITION: it has ended."""
     RENEW: Final = 5
     """``[lease…]``. Answers for each its time to live in seconds, 8 bytes; 0: it has ended."""
     HOLD: Final = 10
@@ -131,15 +132,17 @@ def _grant(ctx: Context, args: list[Any]) -> Result:
 def _change_leases(ctx: Context, op: int, args: list[Any]) -> Result:
     if not args or not all(map(_is_lease, args)):
         return BAD_ARGS
-    answer = b""
     if op == Op.RENEW:
         if len(args) > RENEWED_MAX:
             return TOO_LARGE
         answer = b"".join([_SIGNED.pack(etcd_leases.renew(ctx, lease)) for lease in args])
     elif len(args) != 1:
         return BAD_ARGS
-    elif not etcd_leases.revoke(ctx, args[0]):
-        return CONDITION
+    else:
+        revoked = etcd_leases.revoke(ctx, args[0])
+        if revoked is None:
+            return CONDITION
+        answer = revoked
     return Code.OK, U64.pack(etcd_revisions.present(ctx)) + answer
 
 
@@ -174,7 +177,7 @@ def _lease_keys(view: View, args: list[Any], body: bytes) -> Result:
     if len(args) != 2 or not _is_lease(args[0]) or not within(args[1], 1, PAGE_ROWS_MAX):
         return BAD_ARGS
     (after,) = decode_keys(body, 1)
-    return Code.OK, encode_page(etcd_leases.keys(view, args[0], after), args[1], PAGE_BYTES_MAX)
+    return Code.OK, etcd_leases.page_of_keys(view, args[0], after, args[1])
 
 
 def _leases(view: View, args: list[Any], body: bytes) -> Result:

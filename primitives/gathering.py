@@ -71,6 +71,7 @@ def check_whole(port: GatheringPort, fitting: int, total: int) -> None:
 
 
 def beforehand(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-    """Makes a read that prepares a conditional command. In a transaction it comes before all steps."""
+    """Makes a read that prepares a conditional command, or waits for the rest of a command's work. In a
+    transaction it comes before all steps, or after them."""
     step = port.gathering.step
     return call() if step is None else step.outside(call)

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 from types import TracebackType
 from typing import NamedTuple, Protocol
 
 from quorate.primitives.codec import Key, read_key
 from quorate.primitives.errors import Code
+from quorate.primitives.gathering import beforehand
 from quorate.primitives.handle import LINEARIZABLE, Cancellable, LeaseState, ReadLevel, check_revision
 from quorate.primitives.holding import Held
+from quorate.primitives.kv_leases import WHOLE
 from quorate.primitives.kv_machine import Op, QueryOp
+from quorate.primitives.lease_endings import wait_for_kv_lease
 from quorate.primitives.many import Walk
 from quorate.primitives.records import U64, Answer
 from quorate.primitives.together import shown_name
@@ -127,12 +131,16 @@ class KvLease(Held):
         return answer.code == Code.OK
 
     async def revoke(self) -> bool:
-        """Ends the lease and removes its entries; the same as :meth:`release`. Returns False if it had
-        ended."""
+        """Ends the lease and waits until all its entries are removed; the same as :meth:`release`. Returns
+        False if it had ended."""
         return await self.release()
 
     async def _send_release(self) -> Answer:
-        return await self._port.command(self._ref, Op.REVOKE, [self.token], carry_on=True)
+        answer = await self._port.command(self._ref, Op.REVOKE, [self.token], carry_on=True)
+        if answer.result != WHOLE:
+            query = partial(self._port.query, self._ref, read=LINEARIZABLE)
+            await beforehand(self._port, partial(wait_for_kv_lease, query, self.token))
+        return answer
 
     async def info(self, *, read: ReadLevel | None = None) -> LeaseInfo | None:
         """Returns how long the lease lasts, or None if it has ended."""

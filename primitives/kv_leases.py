@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
+from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.kv_versions import ATTACHED, claim, delete, find
 from quorate.primitives.lease_grace import graced_deadline_ms
 from quorate.primitives.machine import Context, View
@@ -25,6 +26,8 @@ OF_SESSIONS: Final = 7
 """By session and lease, 8 bytes each: nothing."""
 SLICE_KEYS: Final = 150
 """Entries that a command removes: each touches up to six rows."""
+WHOLE: Final = b"\x01"
+"""From level 9 on, ends the answer to a REVOKE that has left no entry of the lease."""
 
 _LEASE: Final = struct.Struct(">QQQ")
 """Session, time to live in ms and deadline in log time. Either the first or the others are 0."""
@@ -94,12 +97,17 @@ def renew(ctx: Context, number: int) -> bool:
     return True
 
 
-def revoke(ctx: Context, number: int) -> bool:
-    """Ends the lease. Returns False if it had ended."""
+def revoked(ctx: Context, *, is_whole: bool) -> bytes:
+    """What the answer to a REVOKE ends with."""
+    return WHOLE if is_whole and ctx.level >= LEVEL_OF_LARGE_KEY_SPACES else b""
+
+
+def revoke(ctx: Context, number: int) -> bytes | None:
+    """Ends the lease. Returns what :func:`revoked` does, or None if it had ended."""
     lease = U64.pack(number)
     row = ctx.table(LEASES).get(lease)
     if row is None:
-        return False
+        return None
     session = _LEASE.unpack_from(row)[0]
     if session:
         ctx.table(OF_SESSIONS).delete(U64.pack(session) + lease)
@@ -107,14 +115,16 @@ def revoke(ctx: Context, number: int) -> bool:
             ctx.unhold(session)
     else:
         ctx.disarm(row[_LEASE.size : _GRACES_AT])
-    _end(ctx, lease)
-    return True
+    return revoked(ctx, is_whole=_end(ctx, lease))
 
 
-def _end(ctx: Context, lease: bytes) -> None:
+def _end(ctx: Context, lease: bytes) -> bool:
+    """Removes the lease and a slice of its entries. Returns whether none is left."""
     ctx.table(LEASES).delete(lease)
-    if not _remove_entries(ctx, lease):
+    is_whole = _remove_entries(ctx, lease)
+    if not is_whole:
         ctx.arm(0, _REMOVE + lease)
+    return is_whole
 
 
 def _remove_entries(ctx: Context, lease: bytes) -> bool:

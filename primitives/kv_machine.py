@@ -68,7 +68,8 @@ class Op:
     RENEW: Final = 5
     """``[lease]``. CONDITION: it has ended."""
     REVOKE: Final = 6
-    """``[lease]``: ends it and removes its entries. CONDITION: it has ended."""
+    """``[lease]``: ends it and removes its entries, many of them in slices. Answers ``kv_leases.WHOLE`` or
+    nothing. CONDITION: it has ended."""
 
 
 class Step:
@@ -500,8 +501,10 @@ class KvMachine(Machine):
                 return Code.OK, U64.pack(kv_leases.grant(ctx, number))
             kv_versions.keep(ctx, number)
             return OK
-        found = kv_leases.renew(ctx, number) if op == Op.RENEW else kv_leases.revoke(ctx, number)
-        return OK if found else CONDITION
+        if op == Op.RENEW:
+            return OK if kv_leases.renew(ctx, number) else CONDITION
+        revoked = kv_leases.revoke(ctx, number)
+        return CONDITION if revoked is None else (Code.OK, revoked)
 
     def code_in_transaction(self, op: int, result: bytes) -> int:
         """TRANSACT misses its condition if its checks fail and it has no steps for that case."""

@@ -3208,7 +3208,9 @@ class Etcd(Handle):
         return self._call(timeout, "renew", lease)
 
     def revoke(self, lease: int, *, timeout: float | None = None) -> bool:
-        """Ends the lease and removes its entries. Returns False if it had ended."""
+        """Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
+        several. Returns False if it had ended.
+        """
         return self._call(timeout, "revoke", lease)
 
     def lease(
@@ -3586,8 +3588,8 @@ class KvLease(Held):
         return self._call(timeout, "renew")
 
     def revoke(self, *, timeout: float | None = None) -> bool:
-        """Ends the lease and removes its entries; the same as :meth:`release`. Returns False if it had
-        ended.
+        """Ends the lease and waits until all its entries are removed; the same as :meth:`release`. Returns
+        False if it had ended.
         """
         return self._call(timeout, "revoke")
 

@@ -5,19 +5,24 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
+import trio
+
 from quorate.primitives.errors import Code
 from quorate.primitives.etcd_leases import TTL_S_MAX
 from quorate.primitives.etcd_machine import Op, QueryOp
 from quorate.primitives.etcd_reading import read_lease_keys, read_leases
 from quorate.primitives.etcd_steps import Refusal
+from quorate.primitives.lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
 from quorate.primitives.limits import INT_MAX
 from quorate.primitives.records import U64
-from quorate.shards.etcd.messages import Fields, Message
+from quorate.shards.etcd.messages import Fields, Message, encode
 from quorate.shards.etcd.refusals import refusal
 from quorate.shards.etcd.space import KeySpace
 
 TTL_S_MIN: Final = 2
 """What etcd grants at least, with its usual settings."""
+_ENCODED_MAX: Final = 2000
+"""Leases that a listing encodes before other tasks get their turn."""
 
 
 async def grant(space: KeySpace, request: Message, random: Random) -> Fields:
@@ -27,7 +32,7 @@ async def grant(space: KeySpace, request: Message, random: Random) -> Fields:
     ttl_s = max(TTL_S_MIN, request.TTL)
     while True:
         lease = request.ID or random.randint(1, INT_MAX)
-        answer = await space.command(Op.GRANT, [lease, ttl_s])
+        answer = await grant_etcd_lease(space.command, space.query, lease, ttl_s)
         if answer.code == Code.OK:
             return {"header": space.header(U64.unpack_from(answer.result)[0]), "ID": lease, "TTL": ttl_s}
         if request.ID:
@@ -35,11 +40,16 @@ async def grant(space: KeySpace, request: Message, random: Random) -> Fields:
 
 
 async def revoke(space: KeySpace, request: Message) -> Fields:
-    """``LeaseRevoke``"""
-    answer = await space.command(Op.REVOKE, [request.ID]) if request.ID else None
-    if answer is None or answer.code != Code.OK:
+    """``LeaseRevoke``: returns when all entries of the lease are removed, also if it had ended."""
+    if not request.ID:
         raise refusal(Refusal.LEASE_NOT_FOUND)
-    return {"header": space.header(U64.unpack_from(answer.result)[0])}
+    answer = await space.command(Op.REVOKE, [request.ID])
+    if is_whole(answer):
+        return {"header": space.header(U64.unpack_from(answer.result)[0])}
+    await wait_for_etcd_lease(space.query, request.ID)
+    if answer.code != Code.OK:
+        raise refusal(Refusal.LEASE_NOT_FOUND)
+    return {"header": space.header((await space.state()).revision)}
 
 
 async def has_lease(space: KeySpace, lease: int) -> bool:
@@ -67,5 +77,9 @@ async def time_to_live(space: KeySpace, request: Message) -> Fields:
 async def leases(space: KeySpace, request: Message) -> Fields:
     """``LeaseLeases``"""
     state = await space.state()
-    found = [{"ID": lease} for lease in await read_leases(space.query)]
+    ids = await read_leases(space.query)
+    found: list[bytes] = []
+    for at in range(0, len(ids), _ENCODED_MAX):
+        found += [encode("LeaseStatus", {"ID": lease}) for lease in ids[at : at + _ENCODED_MAX]]
+        await trio.lowlevel.checkpoint()
     return {"header": space.header(state.revision), "leases": found}

@@ -15,7 +15,9 @@ from quorate.primitives.host.history import EVENT_ID, HAS_PREVIOUS, HEAD, KEPT, 
 from quorate.primitives.host.instances import instance_key
 from quorate.primitives.host.layout import TARGET, after
 from quorate.primitives.ids import GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.kv_leases import LEASES
 from quorate.primitives.own_machine import MachineMachine
+from quorate.primitives.records import U64
 from quorate.primitives.registry import machines
 from quorate.router.slots import slot_of_partition
 from quorate.shards.admin.observing import PRIMITIVE
@@ -41,7 +43,8 @@ class _Count(NamedTuple):
     applied: int
     """The last entry in it."""
     events: bytes | None
-    """The totals of the partition's history, which change with each event."""
+    """The totals of the partition's history, which change with each event. For a key space, the size of its
+    leases follows."""
     is_settled: bool
     """Whether this is the size until the next event. Key spaces still remove rows behind the last one, in
     slices, when they are compacted: so theirs is settled once two counts agree."""
@@ -134,6 +137,9 @@ class StoredBytes:
             return _Count(0, epoch, index, None, True)
         history = history_prefix(*place)
         events, known = rows.get(history), self._counts.get(target)
+        keeps_history = instance[0] in self._keeps_history
+        if keeps_history and events is not None:  # The leases of key spaces come and go without an event.
+            events += U64.pack(await _sum(rows, target + bytes((LEASES,))))
         if known is not None and (events is None or (known.epoch, known.events) != (epoch, events)):
             known = None
         if (
@@ -141,7 +147,6 @@ class StoredBytes:
             and instance[0] != MachineMachine.TYPE  # Those of users need not emit an event for each change.
         ):  # fmt: skip
             return known._replace(applied=index)
-        keeps_history = instance[0] in self._keeps_history
         size = await _sum(rows, target) + await _sum(rows, history, live_only=not keeps_history)
         is_settled = not keeps_history or (known is not None and known.size == size)
         return _Count(size, epoch, index, events, is_settled)

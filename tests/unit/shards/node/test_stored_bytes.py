@@ -8,6 +8,7 @@ from typing import Any
 import trio
 
 from quorate.primitives.etcd_machine import Op
+from quorate.primitives.etcd_revisions import GRACE_MS
 from quorate.primitives.etcd_steps import EtcdDelete, EtcdPut
 from quorate.shards.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import StoredBytes
@@ -52,9 +53,19 @@ async def test_a_count_while_a_compaction_removes_rows_is_not_the_last() -> None
     space.group.settle()
     assert await node.size() > 900_000
     space.done(Op.COMPACT, revision)
-    for _ in range(4):
+    space.group.now_ms += GRACE_MS
+    for _ in range(5):
         space.group.fire()
     assert 200_000 < await node.size() < 900_000
     space.group.settle()
     assert await node.size() < 1000
     assert await node.size() < 1000
+
+
+async def test_leases_count_although_they_have_no_events() -> None:
+    space = KeySpace()
+    node = Node(space)
+    space.put(b"a")
+    sizes = [await node.size() for _ in range(3)]
+    space.done(Op.GRANT, 7, 60)
+    assert await node.size() > sizes[-1]
