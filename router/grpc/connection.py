@@ -3,10 +3,12 @@
 It does no input or output: what arrives goes in, calls come out as events, and :meth:`Connection.take`
 returns what to send. Everything that a client can make it keep has a limit:
 
-- messages of up to ``MESSAGE_BYTES_MAX``, of which only ``LARGE_MAX`` at a time may be larger than a stream's
-  window, and all that were not answered yet have ``HELD_BYTES_MAX``;
-- answers that the client does not take have ``UNSENT_BYTES_MAX``;
+- messages of up to ``MESSAGE_BYTES_MAX``. Those that are larger than a stream's window take turns, with
+  ``LARGE_BYTES_MAX`` at a time, and all that were not answered yet have ``HELD_BYTES_MAX``;
 - frames that make work and ask for nothing, such as calls that are cancelled at once, come at a limited rate.
+
+Answers are never refused for their size. The owner bounds them: it begins few calls with large answers at a
+time, and lets streams wait for the client.
 """
 
 from __future__ import annotations
@@ -17,7 +19,16 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Final
 
-from quorate.router.grpc.headers import BEGIN, LIST_BYTES_MAX, SUCCESS, BadHeaders, Decoder, Encoder, Field
+from quorate.router.grpc.headers import (
+    BEGIN,
+    LIST_BYTES_MAX,
+    SUCCESS,
+    BadHeaders,
+    Decoder,
+    Encoder,
+    Field,
+    TooManyHeaders,
+)
 from quorate.router.grpc.requests import Malformed, Request
 from quorate.router.grpc.status import Status
 
@@ -50,6 +61,7 @@ FLOW_CONTROL_ERROR: Final = 3
 STREAM_CLOSED: Final = 5
 FRAME_SIZE_ERROR: Final = 6
 REFUSED_STREAM: Final = 7
+CANCEL: Final = 8
 COMPRESSION_ERROR: Final = 9
 ENHANCE_YOUR_CALM: Final = 11
 
@@ -69,6 +81,8 @@ FRAME_BYTES_MAX: Final = 16 * 1024
 """The largest payload of a frame, both ways."""
 MESSAGE_BYTES_MAX: Final = 2 << 20
 """The largest message of a client."""
+BODY_BYTES_MAX: Final = 3 << 20
+"""So much of a plain request may wait for the service. A message is a third longer as JSON."""
 BLOCK_BYTES_MAX: Final = 32 * 1024
 """The largest header block."""
 STREAMS_MAX: Final = 10_000
@@ -78,12 +92,16 @@ STREAM_WINDOW_BYTES: Final = 65535
 WINDOW_BYTES: Final = 1 << 20
 """What may be on its way to this end, for all calls."""
 WINDOW_BYTES_MAX: Final = (1 << 31) - 1
-LARGE_MAX: Final = 16
-"""So many calls at a time may have a message that is larger than a stream's window. Others wait."""
-HELD_BYTES_MAX: Final = 64 << 20
-"""If the messages of all calls under way have more than this, the next one is refused."""
-UNSENT_BYTES_MAX: Final = 64 << 20
-"""If more than this waits for the client, a call that would add to it fails. One message may always wait."""
+LARGE_BYTES_MAX: Final = 32 << 20
+"""If the client was granted this much for messages that are larger than a stream's window, others wait."""
+HELD_BYTES_MAX: Final = 128 << 20
+"""If the messages of all calls under way have more than this, further ones are refused, unless they are small
+or were granted room."""
+SMALL_BYTES: Final = 4096
+"""Messages up to this size pass however much a connection holds."""
+UNSENT_BYTES_MAX: Final = 16 << 20
+"""If more than this waits for the client, reads are made again later, and their answers are not kept."""
+TOO_MANY_REQUESTS: Final = "etcdserver: too many requests"
 READY_BYTES: Final = 256 * 1024
 """About the most that :meth:`Connection.take` returns at a time."""
 PING_S: Final = 5.0
@@ -109,6 +127,11 @@ _FRAME_PREFIX: Final = struct.Struct(">HBBBIBI")
 def encode_refusal(text: str) -> bytes:
     """What a client of HTTP/2 gets that is not served."""
     return frame(SETTINGS, 0, 0, b"") + frame(GOAWAY, 0, 0, struct.pack(">II", 0, NO_ERROR) + text.encode())
+
+
+def too_large(size: int, size_max: int) -> str:
+    """What servers of gRPC say about a message that is too large. Clients compare this text."""
+    return f"grpc: received message larger than max ({size} vs. {size_max})"
 
 
 def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -145,8 +168,8 @@ class Call:
 
     __slots__ = (
         "cancel", "credit", "drained", "failure", "has_begun", "has_ended", "held", "is_answered",
-        "is_large", "is_over", "missing", "offset", "partial", "path", "received", "request", "status",
-        "stream", "take", "unsent", "unsent_bytes", "used",
+        "is_over", "is_socket", "large_bytes", "leave", "missing", "offset", "partial", "path", "read",
+        "received", "request", "status", "stream", "take", "unsent", "unsent_bytes", "used",
     )  # fmt: skip
 
     def __init__(self, stream: int, request: Request) -> None:
@@ -169,8 +192,10 @@ class Call:
         """How much of it is still to come."""
         self.received = 0
         """How much data has come, if the client has announced how much there will be."""
-        self.is_large = False
-        """Whether it counts as one of ``LARGE_MAX``."""
+        self.large_bytes = 0
+        """Its share of ``LARGE_BYTES_MAX``."""
+        self.is_socket = False
+        """Whether it is a WebSocket, on which the client's data has no end."""
         # What this end sends.
         self.has_begun = False
         self.used = 0
@@ -190,13 +215,17 @@ class Call:
         """Takes further messages."""
         self.cancel: Callable[[], object] | None = None
         """Ends the work for it if the client cancels it."""
+        self.leave: Callable[[], object] | None = None
+        """Tells the client to go on elsewhere, if the answer has no end of its own."""
+        self.read: bytes | None = None
+        """The message of a call that only reads, if the call may be made again."""
         self.drained: Callable[[], object] | None = None
         """Is told when nothing waits for the client's windows any more."""
 
 
 Event = tuple[Call, "bytes | None", bool]
 """A call with its next message, if there is one, and whether the client has sent all. None and False: the
-call was cancelled, or has failed. A plain request of HTTP comes with its whole body."""
+call was cancelled, or has failed. The messages of a plain request of HTTP are the pieces of its body."""
 
 
 class Connection:
@@ -230,6 +259,7 @@ class Connection:
         "_waiting",
         "_window",
         "is_greeted",
+        "postponed",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -254,6 +284,7 @@ class Connection:
         self._held = 0
         """What was received for calls under way."""
         self._large = 0
+        """What was granted for large messages."""
         self._queued_large: Final[OrderedDict[int, Call]] = OrderedDict()
         """Calls that wait until fewer large messages are under way."""
         self._now = 0.0
@@ -280,6 +311,8 @@ class Connection:
         """Calls with something to send, which take turns."""
         self._stuck: Final[dict[int, Call]] = {}
         """Those whose own window is used up."""
+        self.postponed: Final[list[Call]] = []
+        """Reads whose answers found no room. The owner takes them from here, and makes them again."""
 
     @property
     def calls(self) -> int:
@@ -290,6 +323,11 @@ class Connection:
     def queued_bytes(self) -> int:
         """How many bytes were not returned by :meth:`take` yet."""
         return self._ready + self._unsent
+
+    @property
+    def ready_bytes(self) -> int:
+        """How many of them wait for no window."""
+        return self._ready
 
     # --- What comes in --------------------------------------------------------------------------------------
 
@@ -464,6 +502,7 @@ class Connection:
         if self._block is None or self._block[0] != stream:
             raise self._broken(PROTOCOL_ERROR, "a continuation continues nothing")
         _, first, block = self._block
+        self._spend(1)
         block += payload
         if len(block) > BLOCK_BYTES_MAX or not (payload or flags & END_HEADERS):
             raise self._broken(ENHANCE_YOUR_CALM, "a header block is too large")
@@ -476,7 +515,10 @@ class Connection:
     def _headers(self, stream: int, flags: int, block: bytes, events: list[Event]) -> None:
         call = self._calls.get(stream)
         if call is not None:
-            self._trailers(call, flags, self._decode(block), events)
+            try:
+                self._trailers(call, flags, self._decode(block), events)
+            except Malformed:
+                self._drop(call, PROTOCOL_ERROR, events)
             return
         if not stream & 1 or stream <= self._last:
             code = STREAM_CLOSED if stream == self._last else PROTOCOL_ERROR
@@ -504,8 +546,11 @@ class Connection:
                 events.append((call, None if request.is_grpc else b"", True))
 
     def _decode(self, block: bytes) -> list[Field]:
+        """Raises :class:`Malformed` for a fault of this request alone."""
         try:
             return self._decoder.decode(block)
+        except TooManyHeaders as error:
+            raise Malformed(str(error)) from None
         except BadHeaders as error:
             raise self._broken(COMPRESSION_ERROR, str(error)) from None
 
@@ -561,8 +606,11 @@ class Connection:
             return  # It has failed, and its last messages are still to be sent.
         call.held += size
         self._held += size
-        if self._held > HELD_BYTES_MAX:
-            self._refuse(call, Status.RESOURCE_EXHAUSTED, "too many large messages are under way", events)
+        if self._held > HELD_BYTES_MAX and call.held > SMALL_BYTES and not call.large_bytes:
+            if call.request.is_grpc:
+                self._refuse(call, Status.RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, events)
+            else:
+                self._drop(call, ENHANCE_YOUR_CALM, events)
         elif (
             call.partial is None and size >= PREFIX_BYTES and not payload[0] and call.request.body_bytes < 0
             and int.from_bytes(payload[1:5], "big") == size - PREFIX_BYTES and call.request.is_grpc
@@ -573,10 +621,6 @@ class Connection:
 
     def _messages(self, call: Call, payload: bytes, events: list[Event]) -> None:
         """Finds the messages that are complete now."""
-        if call.partial is None:
-            call.partial = bytearray()
-        partial = call.partial
-        partial += payload
         request = call.request
         if request.body_bytes >= 0:
             call.received += len(payload)
@@ -585,13 +629,13 @@ class Connection:
                 self._drop(call, PROTOCOL_ERROR, events)
                 return
         if not request.is_grpc:
-            if len(partial) > MESSAGE_BYTES_MAX:
-                self._drop(call, ENHANCE_YOUR_CALM, events)
-            elif call.has_ended:
-                events.append((call, bytes(partial), True))
-            elif call.credit < STREAM_WINDOW_BYTES // 2:
-                self._widen(call, STREAM_WINDOW_BYTES)
+            events.append((call, payload, call.has_ended))
+            self._widen_for_body(call)
             return
+        if call.partial is None:
+            call.partial = bytearray()
+        partial = call.partial
+        partial += payload
         at, size = 0, len(partial)
         while size - at >= PREFIX_BYTES:
             length = int.from_bytes(partial[at + 1 : at + PREFIX_BYTES], "big")
@@ -605,8 +649,7 @@ class Connection:
                 self._refuse(call, Status.UNIMPLEMENTED, text, events)
                 return
             if length > MESSAGE_BYTES_MAX:
-                text = f"a message has {length} bytes, and may have {MESSAGE_BYTES_MAX}"
-                self._refuse(call, Status.RESOURCE_EXHAUSTED, text, events)
+                self._refuse(call, Status.RESOURCE_EXHAUSTED, too_large(length, MESSAGE_BYTES_MAX), events)
                 return
             end = at + PREFIX_BYTES + length
             if end > size:
@@ -628,37 +671,52 @@ class Connection:
 
     def taken(self, call: Call, message: bytes) -> None:
         """The service has taken a message of a call that goes on, so its client may send more."""
-        if call.is_over:
+        self.consumed(call, len(message) + PREFIX_BYTES)
+
+    def consumed(self, call: Call, size: int) -> None:
+        """The same for so many bytes of a plain request."""
+        if call.is_over or not size:
             return
-        size = len(message) + PREFIX_BYTES
         call.held -= size
         self._held -= size
-        if call.is_large and not call.held:
+        awaited = call.missing if call.request.is_grpc else 0
+        if call.large_bytes and call.held + awaited < STREAM_WINDOW_BYTES:
             self._let_next(call)
         room = STREAM_WINDOW_BYTES - call.credit - call.held
         if room >= STREAM_WINDOW_BYTES // 2 and not call.has_ended:
             call.credit += room
             self._grant(call.stream, room)
+        elif not call.request.is_grpc:
+            self._widen_for_body(call)
+
+    def _widen_for_body(self, call: Call) -> None:
+        """Lets the client of a plain request go on, if the service needs more than a window at a time."""
+        if call.has_ended or call.credit >= STREAM_WINDOW_BYTES // 4 or call.held > BODY_BYTES_MAX:
+            call.missing = 0
+            return
+        wanted = BODY_BYTES_MAX + STREAM_WINDOW_BYTES - call.held
+        announced = call.request.body_bytes
+        self._widen(call, wanted if announced < 0 else min(wanted, announced - call.received))
 
     def _widen(self, call: Call, missing: int) -> None:
         """Lets the client send the rest of a message, even if it is larger than the window."""
         call.missing = missing
-        if missing <= call.credit:
+        if missing <= call.credit or call.has_ended:
             return
-        if not call.is_large:
-            if self._large >= LARGE_MAX:
-                self._queued_large[call.stream] = call
-                return
-            self._large += 1
-            call.is_large = True
+        if not call.large_bytes and self._large >= LARGE_BYTES_MAX:
+            self._queued_large[call.stream] = call
+            return
+        share = max(call.large_bytes, call.held + missing)
+        self._large += share - call.large_bytes
+        call.large_bytes = share
         self._grant(call.stream, missing - call.credit)
         call.credit = missing
 
     def _let_next(self, call: Call) -> None:
-        """The large message of a call is done with. The next one may come."""
-        call.is_large = False
-        self._large -= 1
-        while self._queued_large and self._large < LARGE_MAX:
+        """The large message of a call is done with. The next ones may come."""
+        self._large -= call.large_bytes
+        call.large_bytes = 0
+        while self._queued_large and self._large < LARGE_BYTES_MAX:
             _, following = self._queued_large.popitem(last=False)
             self._widen(following, following.missing)
 
@@ -693,10 +751,16 @@ class Connection:
             call.unsent.clear()
             self._waiting.pop(call.stream, None)
             self._stuck.pop(call.stream, None)
-        if call.is_large:
-            self._let_next(call)
-        elif call.missing:
+        if self._queued_large:
             self._queued_large.pop(call.stream, None)
+        if call.large_bytes:
+            self._let_next(call)
+
+    def cancel(self, call: Call) -> None:
+        """Ends a call at once, and drops what waits for its client."""
+        if not call.is_over:
+            self._finish(call)
+            self._reset(call.stream, CANCEL)
 
     def under_way(self) -> list[Call]:
         """The calls that are not over."""
@@ -726,8 +790,8 @@ class Connection:
         """Sends the only message of a call, and ends it. Does nothing if the call is over, like all that
         follows."""
         size = len(message) + PREFIX_BYTES
-        if self._unsent and self._unsent + size > UNSENT_BYTES_MAX:
-            self.fail(call, Status.RESOURCE_EXHAUSTED, "the client leaves too many answers unread")
+        if size > SMALL_BYTES and self._unsent > UNSENT_BYTES_MAX and call.read is not None:
+            self.postponed.append(call)
             return
         if (
             call.has_begun or call.is_over or not call.has_ended or not self._encoder.is_ready
@@ -750,7 +814,12 @@ class Connection:
 
     def send(self, call: Call, message: bytes) -> None:
         """Sends one of several messages, as soon as the client's windows allow."""
-        self._enqueue(call, _PREFIX.pack(0, len(message)) + message)
+        prefix = _PREFIX.pack(0, len(message))
+        if len(message) <= READY_BYTES:
+            self._enqueue(call, prefix + message)
+        else:  # A copy of it would hold the node up.
+            self._enqueue(call, prefix)
+            self._enqueue(call, message)
 
     def end(self, call: Call) -> None:
         """Ends a call that has succeeded."""
@@ -764,15 +833,16 @@ class Connection:
         if not call.unsent_bytes:
             self._close(call)
 
-    def reply(self, call: Call, status: int, kind: bytes, body: bytes) -> None:
-        """Answers a plain request of HTTP."""
-        if call.is_over or call.status >= 0:
-            return
-        call.has_begun = True
-        block = self._encoder.plain(status, kind, len(body))
-        self._put(frame(HEADERS, END_HEADERS, call.stream, block))
-        self._enqueue(call, body)
-        self.end(call)
+    def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
+        """Begins the answer to a plain request of HTTP. ``length`` is -1 if it is not known."""
+        if not call.is_over:
+            call.has_begun = True
+            self._put(frame(HEADERS, END_HEADERS, call.stream, self._encoder.plain(status, kind, length)))
+
+    def write(self, call: Call, parts: list[bytes]) -> None:
+        """Goes on with it, until :meth:`end`."""
+        for part in parts:
+            self._enqueue(call, part)
 
     def leave(self) -> None:
         """Tells the client to make further calls elsewhere. Those under way go on."""

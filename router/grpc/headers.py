@@ -13,6 +13,8 @@ ENTRY_BYTES: Final = 32
 """What a field counts beside its name and value."""
 LIST_BYTES_MAX: Final = 16 * 1024
 """The most that a request's headers may have, counted like this."""
+TEXT_MAX: Final = 1024
+"""The text of a status is cut off at this length, so that it fits into a frame."""
 _NUMBER_BITS_MAX: Final = 28
 
 _STATIC_TEXTS: Final = (
@@ -40,6 +42,10 @@ STATIC: Final[list[Field]] = [_field(text) for text in ("", *_STATIC_TEXTS)]
 
 class BadHeaders(Exception):
     """A header block cannot be decoded, so no later one of the connection can be either."""
+
+
+class TooManyHeaders(BadHeaders):
+    """A block has more than ``LIST_BYTES_MAX``. It was read to its end, so later ones can be decoded."""
 
 
 # --- Huffman codes ------------------------------------------------------------------------------------------
@@ -150,7 +156,7 @@ class Decoder:
                 self._add(field)
             elif first >= 0x20:
                 limit, at = _number(block, at, 0x1F)
-                if limit > TABLE_BYTES or found:
+                if limit > TABLE_BYTES or size:
                     raise BadHeaders("the size of the table may not change like this")
                 self.changes += 1
                 self._limit = limit
@@ -159,9 +165,10 @@ class Decoder:
             else:
                 field, at = self._literal(block, at, 0x0F)
             size += len(field[0]) + len(field[1]) + ENTRY_BYTES
-            if size > LIST_BYTES_MAX:
-                raise BadHeaders(f"a request has more than {LIST_BYTES_MAX} bytes of headers")
-            found.append(field)
+            if size <= LIST_BYTES_MAX:
+                found.append(field)
+        if size > LIST_BYTES_MAX:
+            raise TooManyHeaders(f"a request has more than {LIST_BYTES_MAX} bytes of headers")
         return found
 
     def _entry(self, index: int) -> Field:
@@ -299,7 +306,7 @@ class Encoder:
     def end(self, code: int, text: str) -> bytes:
         """The trailers, with the status of the call. They always follow a block of :meth:`begin`."""
         if code:
-            message = literal(b"grpc-message", encode_text(text)) if text else b""
+            message = literal(b"grpc-message", encode_text(text[:TEXT_MAX])) if text else b""
             return literal(b"grpc-status", str(code).encode()) + message
         if not self._uses_table:
             return literal(*_SUCCESS)
@@ -310,9 +317,11 @@ class Encoder:
         return SUCCESS
 
     def plain(self, status: int, kind: bytes, length: int) -> bytes:
-        """The headers of an answer that is not gRPC."""
+        """The headers of an answer that is not gRPC. ``length`` is -1 if it is not known."""
         prefix, self._prefix = self._prefix, b""
-        fields = ((b":status", b"%d" % status), (b"content-type", kind), (b"content-length", b"%d" % length))
+        fields = [(b":status", b"%d" % status), (b"content-type", kind)]
+        if length >= 0:
+            fields.append((b"content-length", b"%d" % length))
         return prefix + b"".join([literal(name, value) for name, value in fields])
 
 

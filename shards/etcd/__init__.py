@@ -1,9 +1,11 @@
 """Serves clients of etcd. Nothing here is imported unless a node has a port for them.
 
 - ``port.py``: accepts clients, and runs their calls
-- ``link.py``: one client's connection; ``plain_http.py``: requests of HTTP/1 on the same port
+- ``link.py``: one client's connection; ``plain_http.py``, ``websocket.py``: HTTP/1 on the same port
+- ``grpc_exchange.py``, ``plain_requests.py``: a stream of gRPC and a plain request, as their tasks see them
+- ``weights.py``, ``lanes.py``: what a request may cost, and how many costly ones run at a time
 - ``messages.py``: etcd's messages; ``varints.py``: for those that are written by hand
-- ``json_calls.py``, ``json_messages.py``: etcd's interface as JSON over HTTP/1
+- ``json_calls.py``, ``json_messages.py``, ``json_writer.py``: etcd's interface as JSON
 - ``gateway.py``: an address, and what each of its callers uses of a key space
 - ``direct.py``: answers most puts and ranges without a task
 - ``feed.py``, ``changes.py``: the key space's changes, for all watches at this node

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
+from quorate.shards.etcd.varints import Malformed
 
 
 class Peer(NamedTuple):
@@ -34,4 +36,6 @@ def failure_in(error: Exception) -> Failure | None:
     if isinstance(error, ExceptionGroup):
         found = [failure_in(one) for one in error.exceptions]
         return found[0] if all(found) else None
+    if isinstance(error, Malformed):
+        return Failure(Status.INTERNAL, f"grpc: error unmarshalling request: {error}")
     return error if isinstance(error, Failure) else None

@@ -1,5 +1,6 @@
-"""Serves etcd's interface as JSON over HTTP/1, as etcd's own gateway does, for clients without gRPC such as
-Patroni and APISIX. Each request becomes a message for the method that serves it to clients of gRPC, too."""
+"""Serves etcd's interface as JSON, as etcd's own gateway does, for clients without gRPC such as Patroni and
+APISIX. Each request becomes a message for the method that serves it to clients of gRPC, too. HTTP/1, HTTP/2
+and WebSockets look alike here."""
 
 from __future__ import annotations
 
@@ -13,12 +14,12 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure, Peer, failure_in
-from quorate.shards.etcd.json_messages import read_messages, to_json
-from quorate.shards.etcd.link import FAILED, Link
-from quorate.shards.etcd.messages import Malformed
-from quorate.shards.etcd.methods import Drain, Streaming, Unary
-from quorate.shards.etcd.plain_http import PlainCall, PlainHttp
+from quorate.shards.etcd.calls import Failure, failure_in
+from quorate.shards.etcd.json_writer import JsonWriter
+from quorate.shards.etcd.lanes import Lanes
+from quorate.shards.etcd.link import FAILED
+from quorate.shards.etcd.methods import Drain, Pace, Streaming, Unary
+from quorate.shards.etcd.plain_requests import PlainRequest
 from quorate.shards.etcd.refusals import STOPPED
 from quorate.shards.etcd.unserved import UNSERVED
 from quorate.shards.process.faults import Contained
@@ -78,42 +79,60 @@ _STATUSES: Final = {
     Status.OUT_OF_RANGE: 400, Status.UNIMPLEMENTED: 501, Status.UNAVAILABLE: 503, Status.UNAUTHENTICATED: 401,
 }  # fmt: skip
 """HTTP's status for each of gRPC's. For others it is 500."""
+_BATCH_BYTES: Final = 32 * 1024
+"""A stream writes so much before it waits for its client."""
 
 
 class _JsonExchange:
-    """A call in which the node sends many messages, each as a line of JSON."""
+    """A call in which both sides may send many messages, each as an object of JSON."""
 
-    def __init__(
-        self, link: Link, plain: PlainHttp, call: PlainCall, method: _Method, received: list[bytes]
-    ) -> None:
-        self.peer: Final[Peer] = link.peer_with(call.token, call.needs_leader)
-        self._link: Final = link
-        self._plain: Final = plain
+    def __init__(self, request: PlainRequest, method: _Method, first: bytes | None) -> None:
+        self.peer: Final = request.peer
+        self._request: Final = request
         self._method: Final = method
-        self._received: Final = deque(received)
+        self._first = first
+        self._pace: Final = Pace()
+        self._unwritten: Final[deque[bytes]] = deque()
+        self._unwritten_bytes = 0
+        self._is_over = False
+        self._writer: Final = trio.lowlevel.ParkingLot()
         self._drain: Final = Drain()
-        call.drained = self._drain.wake
-        self.has_begun = False
 
     async def receive(self) -> bytes | None:
-        await trio.lowlevel.checkpoint()
-        return self._received.popleft() if self._received else None
+        await self._pace.keep(self)
+        first, self._first = self._first, None
+        return await self._request.receive(self._method.request) if first is None else first
 
     def send(self, message: bytes) -> None:
-        self.tell({"result": to_json(self._method.response, message)})
-
-    def tell(self, line: Any, status: int = 200) -> None:
-        """Sends a line."""
-        begin = b"" if self.has_begun else self._plain.begin(status)
-        self.has_begun = True
-        self._link.send_plain(begin + self._plain.part(_json(line) + b"\n"))
+        self._unwritten.append(message)
+        self._unwritten_bytes += len(message) + 1
+        self._writer.unpark()
 
     @property
     def unsent_bytes(self) -> int:
-        return self._link.wire.queued_bytes
+        return self._unwritten_bytes + self._request.call.unsent_bytes
 
     async def drained(self) -> None:
         await self._drain.wait(self)
+
+    def close(self) -> None:
+        """No more messages are sent."""
+        self._is_over = True
+        self._writer.unpark()
+
+    async def write_all(self) -> None:
+        """Writes the messages as fast as the client takes them, up to the last."""
+        request = self._request
+        while self._unwritten or not self._is_over:
+            if not self._unwritten:
+                self._drain.wake()
+                await self._writer.park()
+                continue
+            parts = await _as_json(self._method.response, self._unwritten[0])
+            request.tell([b'{"result":', *parts, b"}"])
+            self._unwritten_bytes -= len(self._unwritten.popleft()) + 1
+            if not self._unwritten or request.call.unsent_bytes >= _BATCH_BYTES:
+                await request.drained()
 
 
 class JsonCalls:
@@ -123,77 +142,90 @@ class JsonCalls:
         self._unary: Final = unary
         self._streaming: Final = streaming
 
-    async def serve(self, link: Link, plain: PlainHttp, call: PlainCall) -> None:
+    async def serve(self, request: PlainRequest, lanes: Lanes) -> None:
         """Answers a request. An error ends only this call."""
-        method = _METHODS.get(_usual(call.path))
-        if method is None:
-            link.send_plain(plain.answer(*_error(Failure(Status.NOT_FOUND, "Not Found"), 404)))
-            return
+        path = request.call.path.decode("latin-1").partition("?")[0]
+        method = _METHODS.get(path.replace("/v3beta/", "/v3/", 1))  # Older clients use the former.
+        streaming = None if method is None else self._streaming.get(method.path)
         try:
-            messages = read_messages(method.request, call.body)
-        except Malformed as error:
-            link.send_plain(plain.answer(*_error(Failure(Status.INVALID_ARGUMENT, str(error)))))
+            if method is None:
+                raise Failure(Status.NOT_FOUND, "Not Found")
+            first = await request.receive(method.request)
+        except Failure as failure:
+            if streaming is None:
+                await request.skip_rest()
+            _refuse(request, failure)
             return
-        streaming = self._streaming.get(method.path)
         if streaming is not None:
-            exchange = _JsonExchange(link, plain, call, method, messages)
-            with trio.CancelScope() as scope:
-                call.leave = scope.cancel
-                await self._converse(exchange, streaming, call)
-            if scope.cancelled_caught:
-                _fail(exchange, Failure(Status.UNAVAILABLE, STOPPED))
-            link.send_plain(plain.end() if exchange.has_begun else plain.answer(200, b""))
+            await _converse(request, f"the call {path}", _JsonExchange(request, method, first), streaming)
             return
-        answered: list[tuple[int, bytes]] = []
-        with Contained(_name(call), partial(answered.append, _error(Failure(Status.INTERNAL, FAILED)))):
-            peer = link.peer_with(call.token, call.needs_leader)
-            answered.append(await self._answer(peer, method, messages))
-        link.send_plain(plain.answer(*answered[0]))
-
-    async def _answer(self, peer: Peer, method: _Method, messages: list[bytes]) -> tuple[int, bytes]:
-        try:
-            answer = await self._unary[method.path](peer, messages[0] if messages else b"")
-        except Exception as error:
-            failure = failure_in(error)
-            if failure is None:
-                raise
-            return _error(failure)
-        return 200, _json(to_json(method.response, answer))
-
-    @staticmethod
-    async def _converse(exchange: _JsonExchange, streaming: Streaming, call: PlainCall) -> None:
-        with Contained(_name(call), partial(_fail, exchange, Failure(Status.INTERNAL, FAILED))):
+        await request.skip_rest()
+        with Contained(f"the call {path}", partial(_refuse, request, Failure(Status.INTERNAL, FAILED))):
             try:
-                await streaming(exchange)
+                await self._answer(request, lanes, method, first or b"")
+            except Exception as error:
+                found = failure_in(error)
+                if found is None:
+                    raise
+                _refuse(request, found)
+
+    async def _answer(self, request: PlainRequest, lanes: Lanes, method: _Method, message: bytes) -> None:
+        with await lanes.enter(method.path, message):
+            unary = self._unary[method.path]
+            request.reply(200, await _as_json(method.response, await unary(request.peer, message)))
+            if request.call.unsent_bytes >= _BATCH_BYTES:
+                await request.drained()
+            request.end()
+
+
+async def _converse(request: PlainRequest, name: str, exchange: _JsonExchange, streaming: Streaming) -> None:
+    failures: list[Failure] = []
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(exchange.write_all)
+        with Contained(name, partial(failures.append, Failure(Status.INTERNAL, FAILED))):
+            try:
+                with trio.CancelScope() as scope:
+                    request.call.leave = scope.cancel
+                    await streaming(exchange)
+                if scope.cancelled_caught:
+                    raise Failure(Status.UNAVAILABLE, STOPPED)
             except Exception as error:
                 failure = failure_in(error)
                 if failure is None:
                     raise
-                _fail(exchange, failure)
+                failures.append(failure)
+        exchange.close()
+    if failures:
+        _fail(request, failures[0])
+    elif not request.call.has_begun:
+        request.reply(200, [])
+    request.end()
 
 
-def _usual(path: str) -> str:
-    """The path without a query, and with ``/v3`` for ``/v3beta``, which older clients use."""
-    return path.partition("?")[0].replace("/v3beta/", "/v3/", 1)
+async def _as_json(kind: str, message: bytes) -> list[bytes]:
+    """A message as JSON, in parts. The node does other work between them."""
+    writer = JsonWriter(kind, message)
+    parts = [writer.next()]
+    while not writer.is_done:
+        await trio.lowlevel.checkpoint()
+        parts.append(writer.next())
+    return parts
 
 
-def _name(call: PlainCall) -> str:
-    return f"the call {call.path}"
-
-
-def _fail(exchange: _JsonExchange, failure: Failure) -> None:
-    """Ends a stream with an error, as etcd's gateway tells it."""
+def _fail(request: PlainRequest, failure: Failure) -> None:
+    """Tells the error that ends a stream, as etcd's gateway does."""
     status = _STATUSES.get(failure.code, 500)
     told = {
         "grpc_code": failure.code, "http_code": status, "message": failure.text,
         "http_status": HTTPStatus(status).phrase,
     }  # fmt: skip
-    exchange.tell({"error": told}, status)
+    request.tell([_json({"error": told})], status)
 
 
-def _error(failure: Failure, status: int = 0) -> tuple[int, bytes]:
+def _refuse(request: PlainRequest, failure: Failure) -> None:
     told = {"error": failure.text, "code": failure.code, "message": failure.text}
-    return status or _STATUSES.get(failure.code, 500), _json(told)
+    request.reply(_STATUSES.get(failure.code, 500), [_json(told)])
+    request.end()
 
 
 def _json(told: Any) -> bytes:

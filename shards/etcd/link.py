@@ -8,19 +8,40 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
-from quorate.router.grpc.connection import Broken, Call, Connection, NotHttp2
+from quorate.router.grpc.connection import Broken, Call, Connection, Event, NotHttp2
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.plain_http import Http, PlainCall, PlainHttp, answer_plain, type_of
+from quorate.shards.etcd.calls import Peer, failure_in
+from quorate.shards.etcd.plain_http import Http, PlainHttp, answer_plain, type_of
+from quorate.shards.etcd.weights import check_parts
 from quorate.shards.process.faults import ends_node, faults
 
 if TYPE_CHECKING:
     from quorate.router.link import ByteLink
 
 UNREAD_BYTES_MAX: Final = 1 << 20
-"""If a client leaves more answers than this unread, the node stops reading its requests."""
+"""If a client leaves this much unread that no window holds back, the node stops reading its requests."""
+SLICE_BYTES: Final = 1 << 20
+"""After sending so much to one client, the node does other work."""
+_RANGE: Final = b"/etcdserverpb.KV/Range"
 FAILED: Final = "the node could not answer this call; its log says why"
+
+
+class Carrier(Protocol):
+    """Carries plain requests of HTTP and their answers: HTTP/2, or HTTP/1 with its WebSockets. Each method
+    does nothing for a call that is over. :meth:`Link.flush` sends the result."""
+
+    def consumed(self, call: Call, size: int) -> None:
+        """So many bytes of the body are done with, so the client may send more."""
+
+    def begin_reply(self, call: Call, status: int, kind: bytes, length: int) -> None:
+        """Begins the answer. ``length`` is -1 if it is not known."""
+
+    def write(self, call: Call, parts: list[bytes]) -> None:
+        """Sends one message of the answer."""
+
+    def end(self, call: Call) -> None:
+        """Ends the answer."""
 
 
 class Tasks(Protocol):
@@ -32,8 +53,11 @@ class Tasks(Protocol):
     def begin(self, link: Link, call: Call, message: bytes | None, is_end: bool) -> None:
         """Starts a task that answers a call."""
 
-    def begin_plain(self, link: Link, plain: PlainHttp, call: PlainCall) -> None:
-        """Starts a task that answers a request of HTTP/1."""
+    def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
+        """Starts a task that answers a request with JSON, of whose body a piece has come."""
+
+    def resume(self, link: Link) -> None:
+        """Reads from a link again that was paused."""
 
     def send_soon(self, link: Link) -> None:
         """Calls :meth:`Link.push` when other work of the moment is done."""
@@ -42,7 +66,7 @@ class Tasks(Protocol):
         """Starts a task that calls :meth:`Link.push` again whenever the client has read what was sent."""
 
     def finished(self, link: Link) -> None:
-        """The client was told to go, and has all its answers."""
+        """The connection has nothing more to do."""
 
 
 class Link:
@@ -50,7 +74,7 @@ class Link:
 
     __slots__ = (
         "_direct", "_http", "_is_sending", "_peer", "_plain", "_tasks", "connection", "is_draining",
-        "is_leaving", "is_paused", "seen_s", "wire",
+        "is_leaving", "is_paused", "seen_s", "sent_bytes", "wire",
     )  # fmt: skip
 
     def __init__(
@@ -72,7 +96,9 @@ class Link:
         self.is_draining = False
         """Whether a task waits for the client to read."""
         self.is_paused = False
-        """Whether the client's requests are left unread meanwhile."""
+        """Whether the client's requests are left unread for now."""
+        self.sent_bytes = 0
+        """How much was given to ``wire``."""
         self.is_leaving = False
         self.seen_s = tasks.now()
         """When something last arrived."""
@@ -92,15 +118,16 @@ class Link:
         """The program at the other end."""
         return self._peer.caller
 
+    @property
+    def carrier(self) -> Carrier:
+        """What carries the client's plain requests."""
+        return self.connection if self._plain is None else self._plain
+
     def peer(self, call: Call) -> Peer:
         """Who has made a call."""
-        return self.peer_with(call.request.token, call.request.needs_leader)
-
-    def peer_with(self, token: str, needs_leader: bool) -> Peer:
-        """Who makes a call with this metadata."""
-        last = self._peer
-        if token != last.token or needs_leader != last.needs_leader:
-            self._peer = Peer(last.caller, last.connection, token, needs_leader)
+        request, last = call.request, self._peer
+        if request.token != last.token or request.needs_leader != last.needs_leader:
+            self._peer = Peer(last.caller, last.connection, request.token, request.needs_leader)
         return self._peer
 
     # --- What comes in --------------------------------------------------------------------------------------
@@ -109,17 +136,28 @@ class Link:
         """Handles what arrived. Returns False if nothing more shall be received for now. Then the connection
         has to end, unless it ``is_paused``."""
         self.seen_s = self._tasks.now()
-        if self._plain is not None:
-            return self._take_plain(self._plain, data)
         self._is_sending = True
-        try:
-            events = self.connection.receive(data, self.seen_s)
-        except NotHttp2 as other:
-            self._plain = PlainHttp(self._http)
-            return self._take_plain(self._plain, other.data)
-        except Broken:
-            self.push()
-            return False
+        if self._plain is not None:
+            self._plain.receive(data)
+        else:
+            try:
+                self._handle(self.connection.receive(data, self.seen_s))
+            except NotHttp2 as other:
+                self._plain = PlainHttp()
+                self._plain.receive(other.data)
+            except Broken:
+                self.push()
+                return False
+        self.push()
+        self.is_paused = self._is_full()
+        return not self.is_paused
+
+    def _is_full(self) -> bool:
+        if self._plain is not None:
+            return self._plain.is_full
+        return self.connection.ready_bytes > UNREAD_BYTES_MAX
+
+    def _handle(self, events: list[Event]) -> None:
         for call, message, is_end in events:
             if message is None and not is_end:
                 if call.cancel is not None:
@@ -128,51 +166,52 @@ class Link:
                 call.take(message, is_end)
             elif not call.is_answered:
                 call.is_answered = True
-                self._begin(call, message, is_end)
-        self.push()
-        self.is_paused = self.is_draining and self.connection.queued_bytes > UNREAD_BYTES_MAX
-        return not self.is_paused
+                if call.request.is_grpc:
+                    self._begin(call, message, is_end)
+                else:
+                    self._begin_plain(call, message or b"", is_end)
 
     def _begin(self, call: Call, message: bytes | None, is_end: bool) -> None:
         direct = self._direct.get(call.path)
-        if direct is not None and message is not None and call.request.is_grpc:
-            try:
-                direct(self, call, message)
-            except Failure as failure:
-                self.connection.fail(call, failure.code, failure.text)
-            except Exception as error:
-                if ends_node(error):
-                    raise
-                faults.note(f"the call {call.path.decode('latin-1')}", error)
-                self.connection.fail(call, Status.INTERNAL, FAILED)
-        elif call.request.is_grpc:
+        if direct is None or message is None:
             self._tasks.begin(self, call, message, is_end)
-        else:
-            method, path = call.request.method.decode("latin-1"), call.path.decode("latin-1")
-            status, body = answer_plain(self._http, method, path)
-            self.connection.reply(call, status, type_of(body).encode(), b"" if method == "HEAD" else body)
-
-    def _take_plain(self, plain: PlainHttp, data: bytes) -> bool:
-        former = plain.call
-        self.send_plain(plain.receive(data))
-        if plain.call is not None and plain.call is not former:
-            self._tasks.begin_plain(self, plain, plain.call)
-        return plain.is_open
-
-    def leave(self, text: str) -> None:
-        """Has the client make further calls elsewhere. Streams fail with ``text``."""
-        self.is_leaving = True
-        if self._plain is not None:
-            if self._plain.call is not None and self._plain.call.leave is not None:
-                self._plain.call.leave()
-            self._push_plain(self._plain)
             return
-        self.connection.leave()
-        for call in self.connection.under_way():
-            if call.take is not None:
-                self.connection.fail(call, Status.UNAVAILABLE, text)
-                if call.cancel is not None:
-                    call.cancel()
+        if call.path == _RANGE:
+            call.read = message
+        try:
+            check_parts(call.path, message)
+            direct(self, call, message)
+        except Exception as error:
+            failure = failure_in(error)
+            if failure is not None:
+                self.connection.fail(call, failure.code, failure.text)
+                return
+            if ends_node(error):
+                raise
+            faults.note(f"the call {call.path.decode('latin-1')}", error)
+            self.connection.fail(call, Status.INTERNAL, FAILED)
+
+    def _begin_plain(self, call: Call, piece: bytes, is_end: bool) -> None:
+        method = call.request.method.decode("latin-1")
+        if method == "POST":
+            self._tasks.begin_plain(self, call, piece, is_end)
+            return
+        status, body = answer_plain(self._http, method, call.path.decode("latin-1"))
+        if method == "HEAD":
+            body = b""
+        carrier = self.carrier
+        carrier.begin_reply(call, status, type_of(body), len(body))
+        carrier.write(call, [body])
+        carrier.end(call)
+
+    def leave(self) -> None:
+        """Has the client make further calls elsewhere, and ends its streams."""
+        self.is_leaving = True
+        if self._plain is None:
+            self.connection.leave()
+        for call in self.connection.under_way() if self._plain is None else self._plain.under_way():
+            if call.leave is not None:
+                call.leave()
         self.push()
 
     # --- What goes out --------------------------------------------------------------------------------------
@@ -184,37 +223,38 @@ class Link:
             self._tasks.send_soon(self)
 
     def push(self) -> None:
-        """Sends what is ready, as far as the client reads it."""
+        """Sends a slice of what is ready, as far as the client reads it, and sees to the rest."""
         self._is_sending = False
-        wire = self.wire
-        if self._plain is not None:
-            self._push_plain(self._plain)
-            return
+        wire, plain = self.wire, self._plain
+        if plain is not None:
+            self._handle(plain.advance())
+        elif self.connection.postponed:
+            self._read_again()
+        last = self.sent_bytes + SLICE_BYTES
         while not wire.queued_bytes:
-            data = self.connection.take()
+            data = self.connection.take() if plain is None else plain.take()
             if not data:
-                if self.is_leaving and not self.connection.calls:
+                if (plain is not None and not plain.is_open) or (self.is_leaving and not self.is_used):
                     self._tasks.finished(self)
-                return
+                elif plain is not None and plain.has_work:
+                    self.flush()
+                break
             wire.send(data)
-        self._wait_for_reader()
-
-    def _push_plain(self, plain: PlainHttp) -> None:
-        """Goes on when a client of HTTP/1 has taken everything."""
-        if self.wire.queued_bytes:
-            return
-        if plain.call is None:
-            if self.is_leaving or not plain.is_open:
-                self._tasks.finished(self)
-        elif plain.call.drained is not None:
-            plain.call.drained()
-
-    def send_plain(self, data: bytes) -> None:
-        """Sends to a client of HTTP/1."""
-        if data:
-            self.wire.send(data)
-        if self.wire.queued_bytes:
+            self.sent_bytes += len(data)
+            if self.sent_bytes >= last:
+                self.flush()
+                break
+        else:
             self._wait_for_reader()
+        if self.is_paused and (wire.is_lost or not self._is_full()):
+            self.is_paused = False
+            self._tasks.resume(self)
+
+    def _read_again(self) -> None:
+        """Leaves reads to tasks, of which only some run at a time."""
+        for call in self.connection.postponed:
+            self._tasks.begin(self, call, call.read, True)
+        self.connection.postponed.clear()
 
     def _wait_for_reader(self) -> None:
         if not self.is_draining:
@@ -223,11 +263,9 @@ class Link:
 
     def abandon(self) -> None:
         """The connection has ended: ends all calls."""
-        for call in self.connection.abandon():
+        for call in self.connection.abandon() if self._plain is None else self._plain.abandon():
             if call.cancel is not None:
                 call.cancel()
-        if self._plain is not None and self._plain.call is not None and self._plain.call.cancel is not None:
-            self._plain.call.cancel()
 
 
 Direct = Callable[[Link, Call, bytes], None]

@@ -1,4 +1,4 @@
-"""What the methods of the services look like to what calls them: gRPC, or JSON over HTTP/1."""
+"""What the methods of the services look like to what calls them: gRPC, or JSON."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ from quorate.shards.etcd.calls import Peer
 
 Unary = Callable[[Peer, bytes], Awaitable[bytes]]
 """Answers one message with one. May raise :class:`~quorate.shards.etcd.calls.Failure`, like all methods."""
+UNREAD_BYTES_MAX: Final = 1 << 20
+"""If the client of a stream leaves more than this unread, its further requests wait."""
+_BATCH: Final = 128
 
 
 class Exchange(Protocol):
@@ -36,6 +39,11 @@ class Exchange(Protocol):
         number of tasks may wait: they go on one at a time, in the order in which they came."""
 
 
+class _Sent(Protocol):
+    @property
+    def unsent_bytes(self) -> int: ...
+
+
 class Drain:
     """Where the senders of one call wait for its client."""
 
@@ -43,16 +51,31 @@ class Drain:
         self._turn: Final = trio.Lock()
         self._first: Final = trio.lowlevel.ParkingLot()
 
-    async def wait(self, exchange: Exchange) -> None:
+    async def wait(self, sent: _Sent) -> None:
         """See :meth:`Exchange.drained`."""
-        if exchange.unsent_bytes or self._turn.locked():
+        if sent.unsent_bytes or self._turn.locked():
             async with self._turn:
-                if exchange.unsent_bytes:
+                if sent.unsent_bytes:
                     await self._first.park()
 
     def wake(self) -> None:
         """The client has taken everything."""
         self._first.unpark()
+
+
+class Pace:
+    """Keeps the requests of one stream from holding the node up, and from piling up answers."""
+
+    def __init__(self) -> None:
+        self._taken = 0
+
+    async def keep(self, exchange: Exchange) -> None:
+        """Call this before taking a request."""
+        self._taken += 1
+        if self._taken % _BATCH == 0:
+            await trio.lowlevel.checkpoint()
+            if exchange.unsent_bytes > UNREAD_BYTES_MAX:
+                await exchange.drained()
 
 
 Streaming = Callable[[Exchange], Awaitable[None]]

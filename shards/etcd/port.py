@@ -6,7 +6,6 @@ fails, nothing else is affected.
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, NoReturn
@@ -24,11 +23,13 @@ from quorate.router.tlslink import TlsTransfer, accept_secured
 from quorate.router.tlssession import TlsSession
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.calls import failure_in
+from quorate.shards.etcd.grpc_exchange import GrpcExchange
 from quorate.shards.etcd.json_calls import JsonCalls
+from quorate.shards.etcd.lanes import Lanes
 from quorate.shards.etcd.link import FAILED, Direct, Link
 from quorate.shards.etcd.methods import Drain, Streaming, Unary
-from quorate.shards.etcd.plain_http import Http, PlainCall, PlainHttp
-from quorate.shards.etcd.refusals import STOPPED
+from quorate.shards.etcd.plain_http import Http
+from quorate.shards.etcd.plain_requests import PlainRequest
 from quorate.shards.process.accepting import accept_all
 from quorate.shards.process.connection_limits import ConnectionLimit, counted_host
 from quorate.shards.process.faults import Contained
@@ -52,62 +53,17 @@ LATE: Final = "the time that the client gave is over"
 _WHAT: Final = "a connection to the port for etcd"
 
 
-class GrpcExchange:
-    """A call in which both sides may send many messages."""
-
-    def __init__(self, link: Link, call: Call) -> None:
-        self.peer: Final = link.peer(call)
-        self.call: Final = call
-        self._link: Final = link
-        self._received: Final[deque[bytes]] = deque()
-        self._has_ended = False
-        self._more: Final = trio.lowlevel.ParkingLot()
-        self._drain: Final = Drain()
-        call.take, call.drained = self.take, self._drain.wake
-
-    async def receive(self) -> bytes | None:
-        """Returns the client's next message; None: it sends no more."""
-        while not self._received:
-            if self._has_ended:
-                return None
-            await self._more.park()
-        message = self._received.popleft()
-        self._link.connection.taken(self.call, message)
-        self._link.flush()
-        return message
-
-    def send(self, message: bytes) -> None:
-        """Sends a message; never waits."""
-        self._link.connection.send(self.call, message)
-        self._link.flush()
-
-    @property
-    def unsent_bytes(self) -> int:
-        """How much the client does not take yet."""
-        return self.call.unsent_bytes
-
-    async def drained(self) -> None:
-        """Waits until the client has taken everything. Call this before sending more than a little."""
-        await self._drain.wait(self)
-
-    def take(self, message: bytes | None, is_end: bool) -> None:
-        """Takes what the client has sent."""
-        if message is not None:
-            self._received.append(message)
-        self._has_ended = self._has_ended or is_end
-        self._more.unpark_all()
-
-
 class _Client:
     """A connection, and what is counted for it."""
 
-    __slots__ = ("address", "link", "session", "user")
+    __slots__ = ("address", "lanes", "link", "session", "user")
 
     def __init__(self, link: Link, address: str, user: str, session: TlsSession | None) -> None:
         self.link: Final = link
         self.address: Final = address
         self.user: Final = user
         self.session: Final = session
+        self.lanes: Final = Lanes()
 
 
 @uninterrupted
@@ -208,14 +164,14 @@ class Port:
                 if not link.is_known and silent_s >= GREETING_S:
                     self._close(link)
                 elif is_crowded and silent_s >= IDLE_S and not link.is_used:
-                    link.leave(STOPPED)
+                    link.leave()
 
     async def leave(self) -> None:
         """The node is about to stop: has clients make further calls elsewhere, and waits for those under way,
         for up to ``LEAVE_S``. Streams end at once, so that clients go on with them at another node."""
         self._left = trio.Event()
         for link in list(self._open):
-            link.leave(STOPPED)
+            link.leave()
         if self._open:
             with trio.move_on_after(LEAVE_S):
                 await self._left.wait()
@@ -228,12 +184,16 @@ class Port:
         """Starts a task that answers a call."""
         unary = self._unary.get(call.path)
         streaming = self._streaming.get(call.path)
+        client = self._open.get(link)
+        if client is None:
+            return
+        call.read = None  # From here on, the lanes bound the answers.
         if unary is not None and message is not None:
-            self._start(partial(self._run, link, call, partial(self._answer, link, call, unary, message)))
+            self._start(self._run, link, call, partial(self._answer, client, call, unary, message))
         elif streaming is not None:
             exchange = GrpcExchange(link, call)
             exchange.take(message, is_end)
-            self._start(partial(self._run, link, call, partial(self._converse, exchange, link, streaming)))
+            self._start(self._run, link, call, partial(self._converse, exchange, link, streaming))
         elif unary is not None or call.path in self._direct:
             link.connection.fail(call, Status.INTERNAL, "the call has no message")
         else:
@@ -259,24 +219,34 @@ class Port:
                 fail(failure.code, failure.text)
         if limit.cancelled_caught:
             fail(Status.DEADLINE_EXCEEDED, LATE)
+            if trio.current_time() >= limit.deadline:
+                link.connection.cancel(call)  # Nobody waits for what is still unsent.
         link.flush()
 
-    def begin_plain(self, link: Link, plain: PlainHttp, call: PlainCall) -> None:
-        """Starts a task that answers a request of HTTP/1."""
-        self._start(self._run_plain, link, plain, end=partial(self._close, link))
+    def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
+        """Starts a task that answers a request with JSON, of whose body a piece has come."""
+        client = self._open.get(link)
+        if client is not None:
+            request = PlainRequest(link, call)
+            request.take(piece, is_end)
+            self._start(self._run_plain, request, client.lanes, end=partial(self._close, link))
 
-    async def _run_plain(self, link: Link, plain: PlainHttp) -> None:
-        while (call := plain.call) is not None:  # The client may have sent the next request already.
+    async def _run_plain(self, request: PlainRequest, lanes: Lanes) -> None:
+        if not request.call.is_over:
             with trio.CancelScope() as scope:
-                call.cancel = scope.cancel
-                await self._json.serve(link, plain, call)
-            if scope.cancelled_caught:  # The connection has ended.
-                return
-        link.push()
+                request.call.cancel = scope.cancel
+                await self._json.serve(request, lanes)
 
     @staticmethod
-    async def _answer(link: Link, call: Call, unary: Unary, message: bytes) -> None:
-        link.connection.answer(call, await unary(link.peer(call), message))
+    async def _answer(client: _Client, call: Call, unary: Unary, message: bytes) -> None:
+        link = client.link
+        with await client.lanes.enter(call.path, message):
+            link.connection.answer(call, await unary(link.peer(call), message))
+            if call.unsent_bytes:
+                drain = Drain()
+                call.drained = drain.wake
+                link.flush()
+                await drain.wait(call)
 
     @staticmethod
     async def _converse(exchange: GrpcExchange, link: Link, streaming: Streaming) -> None:
@@ -299,7 +269,9 @@ class Port:
             ready, self._ready = self._ready, []
             for link in ready:
                 link.push()
-            if not self._ready:
+            if self._ready:
+                await trio.lowlevel.checkpoint()
+            else:
                 self._sender = trio.lowlevel.current_task()
                 await trio.lowlevel.wait_task_rescheduled(abort)
 
@@ -310,21 +282,27 @@ class Port:
     async def _drain(self, link: Link) -> None:
         wire = link.wire
         while unread := wire.queued_bytes:
+            read = link.sent_bytes - unread
             with trio.move_on_after(self._unread_s):
                 await wire.drained()
-            if wire.queued_bytes >= unread:
+            if link.sent_bytes - wire.queued_bytes == read:
                 text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
                 log.warning("connection of a client of etcd closed", reason=text)
                 self._close(link)
                 return
             link.push()
         link.is_draining = False
-        if link.is_paused and link in self._open:
-            link.is_paused = False
+
+    def resume(self, link: Link) -> None:
+        """Reads from a link again that was paused."""
+        self._start(self._resume, link, end=partial(self._close, link))
+
+    async def _resume(self, link: Link) -> None:
+        if link in self._open:
             self._receive(link)
 
     def finished(self, link: Link) -> None:
-        """The client was told to go, and has all its answers."""
+        """The connection has nothing more to do."""
         self._close(link)
 
     # --- Connections ----------------------------------------------------------------------------------------

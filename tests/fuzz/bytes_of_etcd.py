@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from quorate.shards.etcd.json_messages import read_messages
+from contextlib import suppress
+from functools import partial
+
+from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.messages import Malformed, decode
-from quorate.shards.etcd.plain_http import PlainHttp
+from quorate.shards.etcd.plain_http import TYPE, PlainHttp
+from quorate.shards.etcd.weights import Weight
 from tests.fuzz.target import read, same, target
+from tests.helpers.etcd_json import read_messages
 
 _JSON = b"""{"compare":[{"key":"YQ==","target":"CREATE","create_revision":"0"}],
 "success":[{"request_txn":{"success":[{"request_put":{"key":"YQ==","value":"MQ==","lease":"-7"}}]}}]}"""
@@ -14,6 +19,8 @@ _JSON = b"""{"compare":[{"key":"YQ==","target":"CREATE","create_revision":"0"}],
 @target("etcd-messages", "transactions of etcd's clients", tuple(read_messages("TxnRequest", _JSON)))
 def etcd_messages(data: bytes) -> None:
     """Bytes are a message, which stays the same when it is encoded anew, or the documented error."""
+    with suppress(Failure, Malformed):
+        Weight(b"/etcdserverpb.KV/Txn", data)
     message = read(lambda given: decode("TxnRequest", given), data, Malformed)
     if message is not None:
         same(decode("TxnRequest", message.SerializeToString()), message, "encoded anew")
@@ -22,13 +29,21 @@ def etcd_messages(data: bytes) -> None:
 @target(
     "etcd-json", "a connection of HTTP/1 with requests as JSON",
     (b"POST /v3/kv/txn HTTP/1.1\r\nhost: x\r\ncontent-length: %d\r\n\r\n" % len(_JSON) + _JSON,
-     b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n" * 2),
+     b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n" * 2,
+     b"GET /v3/watch HTTP/1.1\r\nhost: x\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n"
+     b"sec-websocket-key: a\r\n\r\n\x89\x80\0\0\0\0\x81\x82\0\0\0\0{}\x88\x80\0\0\0\0"),
 )  # fmt: skip
 def etcd_json(data: bytes) -> None:
     """Requests are read or refused, and never raise anything else."""
-    http = PlainHttp(None)
-    if data:
-        http.receive(data)
-    while http.call is not None:
-        read(lambda given: read_messages("TxnRequest", given), http.call.body, Malformed)
-        http.answer(200, b"{}")
+    http, body = PlainHttp(), b""
+    http.receive(data)
+    while (events := http.advance()) or http.has_work:
+        for call, piece, is_end in events:
+            body += piece or b""
+            if is_end or call.is_socket:
+                read(partial(read_messages, "TxnRequest"), body, Failure)
+            if is_end:
+                body = b""
+                http.begin_reply(call, 200, TYPE, 0)
+                http.end(call)
+        http.take()

@@ -22,7 +22,7 @@ from quorate.router.grpc.connection import (
     GOAWAY,
     HEADERS,
     HELD_BYTES_MAX,
-    LARGE_MAX,
+    LARGE_BYTES_MAX,
     MESSAGE_BYTES_MAX,
     PADDED,
     PING,
@@ -37,6 +37,7 @@ from quorate.router.grpc.connection import (
     SETTINGS,
     STREAM_CLOSED,
     STREAMS_MAX,
+    TOO_MANY_REQUESTS,
     UNSENT_BYTES_MAX,
     WINDOW_UPDATE,
     Broken,
@@ -48,6 +49,7 @@ from quorate.router.grpc.connection import (
 from quorate.router.grpc.status import Status
 from tests.helpers.grpcclient import GrpcClient, Reply, prefixed
 
+LARGE_MAX = LARGE_BYTES_MAX // MESSAGE_BYTES_MAX
 PATH = "/etcdserverpb.KV/Put"
 REQUEST = [
     (b":method", b"POST"), (b":scheme", b"http"), (b":path", PATH.encode()),
@@ -71,7 +73,7 @@ class Server:
             self.calls[call.stream] = call
             if message is not None:
                 self.received.setdefault(call.stream, []).append(message)
-                if takes and not is_end:
+                if takes and not is_end and call.request.is_grpc:
                     self.connection.taken(call, message)
             elif not is_end:
                 self.cancelled.append(call.stream)
@@ -257,9 +259,11 @@ def test_a_plain_request_comes_with_its_body_and_gets_a_plain_answer() -> None:
     client.replies[1] = Reply()
     client.send_raw(1, body, is_end=True)
     exchange(client, server)
-    assert server.received[1] == [body]
+    assert b"".join(server.received[1]) == body
     assert not server.calls[1].request.is_grpc
-    server.connection.reply(server.calls[1], 200, b"application/json", b"{}")
+    server.connection.begin_reply(server.calls[1], 200, b"application/json", 2)
+    server.connection.write(server.calls[1], [b"{", b"}"])
+    server.connection.end(server.calls[1])
     exchange(client, server)
     reply = client.replies[1]
     assert (reply.headers[b":status"], bytes(reply.body), reply.has_ended) == (b"200", b"{}", True)
@@ -417,7 +421,7 @@ def test_a_cancelled_large_message_lets_the_next_one_come() -> None:
     client, server = GrpcClient(), Server()
     streams = [client.begin(PATH) for _ in range(LARGE_MAX + 2)]
     for stream in streams:
-        client.send_raw(stream, prefixed(bytes(100_000))[:-1])  # None ever ends.
+        client.send_raw(stream, prefixed(bytes(MESSAGE_BYTES_MAX))[:100_000])  # None ever ends.
     exchange(client, server)
     waiting = streams[-1]
     assert client.http.local_flow_control_window(waiting) == 0
@@ -436,19 +440,50 @@ def test_a_client_cannot_have_more_held_than_the_limit() -> None:
     under_way = server.connection.under_way()
     assert sum(call.held for call in under_way) <= HELD_BYTES_MAX
     assert len(under_way) == HELD_BYTES_MAX // 16384
+    assert TOO_MANY_REQUESTS.encode() in sent(server.connection)
+    server.take(asked(stream, b"small"))
+    assert server.received[stream] == [b"small"]
 
 
-def test_answers_that_are_not_read_have_a_limit() -> None:
-    """Then calls fail instead, until the client reads."""
+def test_large_messages_of_calls_that_wait_for_long_let_others_come() -> None:
+    """Such as campaigns with large values."""
+    client, server = GrpcClient(), Server()
+    streams = [client.call(PATH, bytes(70_000)) for _ in range(40)]
+    exchange(client, server)
+    assert server.ended == set(streams)
+
+
+def test_too_many_headers_end_only_their_call() -> None:
+    server, encoder = greeted(), hpack.Encoder()
+    large = encoder.encode([*REQUEST, *[(b"a", b"b" * 1000)] * 20, (b"token", b"last")])
+    server.take(frame(HEADERS, END_HEADERS | END_STREAM, 1, large))
+    server.take(frame(HEADERS, END_HEADERS | END_STREAM, 3, encoder.encode([*REQUEST, (b"token", b"last")])))
+    assert [(call.stream, call.request.token) for call in server.calls.values()] == [(3, "last")]
+
+
+def test_a_long_text_of_a_failure_fits_into_a_frame() -> None:
+    client, server = GrpcClient(), Server()
+    stream = client.call(PATH, b"")
+    exchange(client, server)
+    server.connection.fail(server.calls[stream], Status.UNIMPLEMENTED, "\U0001f600" * 10_000)
+    exchange(client, server)
+    assert client.replies[stream].status == Status.UNIMPLEMENTED
+
+
+def test_reads_are_postponed_while_much_is_unread_and_no_call_fails() -> None:
     server = greeted()
-    streams = range(1, 201, 2)
+    streams = range(1, 81, 2)
     server.take(b"".join(map(asked, streams)))
-    for stream in streams:
-        server.connection.answer(server.calls[stream], bytes(1 << 20))
-        sent(server.connection)
-    assert UNSENT_BYTES_MAX - (2 << 20) < server.connection.queued_bytes <= UNSENT_BYTES_MAX
-    unanswered = [call for call in server.calls.values() if not call.is_over]
-    assert len(unanswered) == UNSENT_BYTES_MAX >> 20
+    *reads, small, write = server.calls.values()
+    for call in (*reads, small):
+        call.read = b"again"
+    for call in reads:
+        server.connection.answer(call, bytes(1 << 20))
+    assert server.connection.queued_bytes <= UNSENT_BYTES_MAX + (2 << 20)
+    server.connection.answer(small, b"small")
+    server.connection.answer(write, bytes(1 << 20))
+    assert server.connection.postponed == reads[UNSENT_BYTES_MAX >> 20 :]
+    assert {call.status for call in server.calls.values()} == {Status.OK, -1}
 
 
 def test_one_answer_may_be_larger_than_that_limit() -> None:
@@ -596,4 +631,4 @@ def test_damaged_conversations_end_in_an_error_or_go_on_within_the_limits(seed: 
     under_way = server.connection.under_way()
     assert sum(call.held for call in under_way) == server.connection._held
     assert sum(call.unsent_bytes for call in under_way) == server.connection._unsent
-    assert server.connection._large == sum(call.is_large for call in under_way)
+    assert server.connection._large == sum(call.large_bytes for call in under_way)

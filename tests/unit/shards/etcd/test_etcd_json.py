@@ -4,16 +4,37 @@ from __future__ import annotations
 
 import json
 from base64 import encodebytes
+from random import Random
+from typing import Any
 
-import h11
 import pytest
+from google.protobuf.json_format import MessageToDict
 
-from quorate.shards.etcd.json_messages import read_messages, to_json
-from quorate.shards.etcd.messages import CLASSES, Malformed, decode, encode
-from quorate.shards.etcd.plain_http import BODY_BYTES_MAX, PlainHttp
+from quorate.primitives.etcd_steps import Refusal
+from quorate.router.grpc.connection import BODY_BYTES_MAX, Call
+from quorate.router.grpc.status import Status
+from quorate.shards.etcd import json_messages, json_writer
+from quorate.shards.etcd.calls import Failure
+from quorate.shards.etcd.json_messages import JsonReader
+from quorate.shards.etcd.json_writer import JsonWriter
+from quorate.shards.etcd.messages import CLASSES, ENUMERATIONS, FIELDS, decode, encode
+from quorate.shards.etcd.plain_http import STEPS, TYPE, PlainHttp
+from quorate.shards.etcd.weights import PARTS_MAX
+from tests.helpers.etcd_json import read_messages
 
 POST = b"POST /v3/kv/range HTTP/1.1\r\nhost: x\r\nauthorization: me\r\ncontent-length: 2\r\n\r\n{}"
 GET = b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n"
+
+
+def slices(kind: str, data: bytes) -> list[bytes]:
+    writer, found = JsonWriter(kind, data), []
+    while not writer.is_done:
+        found.append(writer.next())
+    return found
+
+
+def to_json(kind: str, data: bytes) -> Any:
+    return json.loads(b"".join(slices(kind, data)))
 
 
 def test_requests_may_name_fields_and_numbers_in_both_ways() -> None:
@@ -57,51 +78,127 @@ def test_a_stream_may_have_several_requests() -> None:
     b'{"keys_only":1}', b'{"sort_order":"UP"}', b'{"limit":%d}' % (1 << 64), b'{"key":' * 100_000,
 ])  # fmt: skip
 def test_other_requests_are_refused(body: bytes) -> None:
-    with pytest.raises(Malformed):
+    with pytest.raises(Failure) as refused:
         read_messages("RangeRequest", body)
+    assert refused.value.code == Status.INVALID_ARGUMENT
+
+
+def any_fields(kind: str, random: Random, depth: int = 0) -> dict[str, Any]:
+    """A message with some of its fields."""
+
+    def value(of: str) -> Any:
+        if of in FIELDS:
+            return any_fields(of, random, depth + 1)
+        return random.choice({
+            "int": (0, -1, 7, 1 << 62), "uint": (0, (1 << 64) - 1), "uint32": (0, (1 << 32) - 1),
+            "bool": (False, True), "bytes": (b"", b"\xff\xfe", b"abc" * 50), "text": ("", 'ä"}\\', "\\\\{\n"),
+        }.get(of) or range(len(ENUMERATIONS[of]) + 1))  # fmt: skip
+
+    return {
+        field.name: [value(field.kind) for _ in range(random.randrange(4))] if field.is_list
+        else value(field.kind)
+        for field in FIELDS[kind] if random.random() < 0.8 - depth / 8
+    }  # fmt: skip
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_all_messages_are_read_and_written_as_by_protobuf(seed: int) -> None:
+    random = Random(seed)
+    for kind in FIELDS:
+        message = CLASSES[kind](**any_fields(kind, random))
+        data, told = message.SerializeToString(), MessageToDict(message, preserving_proto_field_name=True)
+        if kind.endswith("Response"):
+            assert to_json(kind, data) == told
+        assert read_messages(kind, json.dumps(told).encode() * 2, piece=1 + 3 * seed) == [data, data]
+
+
+def test_a_large_answer_is_written_in_slices() -> None:
+    for entries in ([{"key": b"k", "version": 1}] * 3000, [{"value": bytes(100_000)}] * 12):
+        data = CLASSES["RangeResponse"](kvs=entries, count=len(entries)).SerializeToString()
+        found = slices("RangeResponse", data)
+        assert len(found) > 3 and max(map(len, found)) < 2 * json_writer.SLICE_BYTES
+        assert len(json.loads(b"".join(found))["kvs"]) == len(entries)
+
+
+def test_only_the_object_that_is_asked_for_is_read() -> None:
+    reader = JsonReader()
+    reader.unread.extend(b"{}\n" * 300_000)
+    assert reader.step("RangeRequest") == b""
+    assert len(reader.unread) == 900_000 - 2
+
+
+def test_a_large_request_is_read_in_slices() -> None:
+    reader, steps = JsonReader(), 1
+    reader.unread.extend(b'{"success":[%b{}]}' % (b"{}," * 4999))
+    while (message := reader.step("TxnRequest")) is None:
+        steps += 1
+    assert len(decode("TxnRequest", message).success) == 5000
+    assert steps >= 5000 // json_messages.SLICE_PARTS
+
+
+def test_a_request_is_refused_as_soon_as_it_has_too_many_parts() -> None:
+    with pytest.raises(Failure, match=Refusal.TOO_MANY_STEPS):
+        read_messages("TxnRequest", b'{"success":[' + b"{}," * (PARTS_MAX // 2))
+
+
+@pytest.mark.parametrize("size", [BODY_BYTES_MAX - 100, BODY_BYTES_MAX])
+def test_too_large_a_request_gets_the_error_of_grpc(size: int) -> None:
+    with pytest.raises(Failure, match="received message larger than max") as refused:
+        read_messages("PutRequest", b'{"value":"%b"}' % (b"A" * size))
+    assert refused.value.code == Status.RESOURCE_EXHAUSTED
+
+
+# --- HTTP/1 -------------------------------------------------------------------------------------------------
+
+
+def sent(http: PlainHttp) -> bytes:
+    return b"".join(iter(http.take, b""))
+
+
+def begun(http: PlainHttp, data: bytes) -> Call:
+    http.receive(data)
+    return http.advance()[0][0]
 
 
 def test_later_requests_wait_for_the_answer_to_the_first() -> None:
-    http = PlainHttp(lambda path: (200, path.encode()))
-    assert http.receive(POST[:30]) == b""
-    assert http.receive(POST[30:] + GET) == b""
-    call = http.call
-    assert call is not None
-    assert (call.path, call.body, call.token) == ("/v3/kv/range", b"{}", "me")
-    sent = http.answer(200, b"first")
-    assert http.call is None and http.is_open
-    assert sent.index(b"first") < sent.index(b"/health")
+    http = PlainHttp()
+    http.receive(POST[:30])
+    assert http.advance() == []
+    call = begun(http, POST[30:] + GET)
+    assert (call.path, call.request.token, call.has_ended) == (b"/v3/kv/range", "me", True)
+    assert http.advance() == []
+    http.begin_reply(call, 200, TYPE, 0)
+    http.end(call)
+    assert http.has_work
+    assert http.advance()[0][0].path == b"/health"
 
 
-def test_the_answer_to_head_has_no_body() -> None:
-    http = PlainHttp(lambda path: (200, b"well"))
-    sent = http.receive(GET.replace(b"GET", b"HEAD"))
-    assert sent.startswith(b"HTTP/1.1 405 ") and sent.endswith(b"\r\n\r\n")
-    assert http.receive(GET).endswith(b"well")
-    sent = http.receive(b"HEAD / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\nno size\r\n")
-    assert sent.startswith(b"HTTP/1.1 400 ") and sent.endswith(b"\r\n\r\n")
+def test_a_faulty_request_of_the_method_head_gets_no_body() -> None:
+    http = PlainHttp()
+    http.receive(b"HEAD / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\nno size\r\n")
+    http.advance()
+    told = sent(http)
+    assert told.startswith(b"HTTP/1.1 400 ") and told.endswith(b"\r\n\r\n") and not http.is_open
 
 
-def test_an_answer_in_parts_can_be_read_as_it_comes() -> None:
-    http = PlainHttp(None)
-    http.receive(POST)
-    client = h11.Connection(h11.CLIENT)
-    client.send(h11.Request(method="POST", target="/", headers=[("host", "x"), ("content-length", "0")]))
-    client.send(h11.EndOfMessage())
-    client.receive_data(http.begin(200) + http.part(b"one\n"))
-    assert isinstance(client.next_event(), h11.Response)
-    event = client.next_event()
-    assert isinstance(event, h11.Data) and bytes(event.data) == b"one\n"
-    client.receive_data(http.end())
-    assert isinstance(client.next_event(), h11.EndOfMessage)
+def test_each_message_of_an_answer_is_one_chunk() -> None:
+    http = PlainHttp()
+    call = begun(http, POST)
+    http.begin_reply(call, 200, TYPE, -1)
+    http.write(call, [b"on", b"e\n"])
+    assert sent(http).endswith(b"\r\n\r\n4\r\none\n\r\n")
+    http.end(call)
+    assert sent(http) == b"0\r\n\r\n"
 
 
-def test_a_client_that_sends_too_much_is_cut_off() -> None:
-    http = PlainHttp(None)
-    http.receive(POST)
-    http.receive(POST * 300)
-    assert not http.is_open
-    http = PlainHttp(None)
-    http.receive(POST[:-3].replace(b"length: 2", b"length: %d" % (BODY_BYTES_MAX + 1)) + b"\n\r\n")
-    sent = b"".join(http.receive(bytes(1 << 20)) for _ in range(4))
-    assert b" 413 " in sent and not http.is_open
+def test_many_small_chunks_are_read_in_slices() -> None:
+    http = PlainHttp()
+    http.receive(b"POST / HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n" + b"1\r\n \r\n" * 10_000)
+    assert 0 < len(http.advance()) <= STEPS and http.has_work
+
+
+def test_a_client_that_sends_ahead_is_left_unread() -> None:
+    http = PlainHttp()
+    begun(http, POST)
+    http.receive(POST * 1000)
+    assert http.advance() == [] and http.is_full and http.is_open

@@ -1,0 +1,82 @@
+"""The server's end of a WebSocket (RFC 6455), without input or output, as etcd's gateway uses it: the
+client's messages are the lines of a request's body, and each object of the answer is a message."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from wsproto.connection import Connection, ConnectionType
+from wsproto.events import CloseConnection, Message, Ping
+from wsproto.utilities import generate_accept_token
+
+_PROTOCOL: Final = b"sec-websocket-protocol"
+_BEARER: Final = b"Bearer"
+_WHOLE_TEXT: Final = b"\x81"
+_NORMAL: Final = 1000
+
+
+def wants_socket(headers: dict[bytes, bytes]) -> bool:
+    """Whether a request asks for a WebSocket."""
+    return headers.get(b"upgrade", b"").lower() == b"websocket"
+
+
+def token_of(headers: dict[bytes, bytes]) -> bytes:
+    """The token in the subprotocols ``Bearer, TOKEN``; empty if there is none. Browsers can set no header."""
+    first, _, token = headers.get(_PROTOCOL, b"").partition(b",")
+    return token.strip() if first.strip() == _BEARER else b""
+
+
+def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
+    """The headers that accept a request for a WebSocket; None if it is faulty."""
+    key = headers.get(b"sec-websocket-key")
+    if not key or headers.get(b"sec-websocket-version") != b"13":
+        return None
+    answer = [
+        (b"Upgrade", b"websocket"), (b"Connection", b"Upgrade"),
+        (b"Sec-WebSocket-Accept", generate_accept_token(key)),
+    ]  # fmt: skip
+    if headers.get(_PROTOCOL, b"").startswith(_BEARER):
+        answer.append((b"Sec-WebSocket-Protocol", _BEARER))
+    return answer
+
+
+def frame_head(size: int) -> bytes:
+    """What precedes a text of so many bytes. ``wsproto`` would copy the text, however large it is."""
+    if size < 126:
+        return _WHOLE_TEXT + size.to_bytes(1, "big")
+    if size < 1 << 16:
+        return _WHOLE_TEXT + b"\x7e" + size.to_bytes(2, "big")
+    return _WHOLE_TEXT + b"\x7f" + size.to_bytes(8, "big")
+
+
+class WebSocket:
+    """The frames behind the handshake."""
+
+    def __init__(self) -> None:
+        self._frames: Final = Connection(ConnectionType.SERVER)
+        self.is_open = True
+
+    def receive(self, data: bytes) -> None:
+        """Keeps what arrived for :meth:`next`."""
+        self._frames.receive_data(data)
+
+    def next(self) -> tuple[bytes, bytes] | None:
+        """Handles a frame, or what has come of it. Returns a piece of the body and what to send, of which
+        both may be empty; None if more has to arrive."""
+        event = next(self._frames.events(), None)
+        if event is None:
+            return None
+        if isinstance(event, Message):
+            piece = event.data.encode() if isinstance(event.data, str) else bytes(event.data)
+            return (piece + b"\n" if event.message_finished else piece), b""
+        if isinstance(event, Ping):
+            return b"", self._frames.send(event.response())
+        if isinstance(event, CloseConnection):  # Also for a frame that breaks the protocol.
+            self.is_open = False
+            return b"", self._frames.send(event.response())
+        return b"", b""
+
+    def close(self) -> bytes:
+        """Returns the last frame."""
+        self.is_open = False
+        return self._frames.send(CloseConnection(_NORMAL))
