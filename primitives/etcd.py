@@ -249,7 +249,8 @@ class Etcd(WatchedHandle):
         return int(_SIGNED.unpack_from(answer.result, U64.size)[0])
 
     async def renew(self, lease: int) -> bool:
-        """Starts the lease's time to live again. Returns False if it has ended."""
+        """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
+        such as a change of leaders, also starts it again, up to five minutes."""
         answer = await self._port.command(self._ref, Op.RENEW, [_lease(lease)])
         return bool(_SIGNED.unpack_from(answer.result, U64.size)[0])
 

@@ -109,6 +109,7 @@ class KvLease(Held):
     entries are gone for all clients, the block is cancelled, and SessionLost raised.
 
     A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
+    After an outage of the cluster, such as a change of leaders, that time starts again, up to five minutes.
     :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
     :meth:`info`. A lease can be entered once.
     """

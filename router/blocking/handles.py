@@ -3204,7 +3204,9 @@ class Etcd(Handle):
         return self._call(timeout, "grant", ttl, lease=lease)
 
     def renew(self, lease: int, *, timeout: float | None = None) -> bool:
-        """Starts the lease's time to live again. Returns False if it has ended."""
+        """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
+        such as a change of leaders, also starts it again, up to five minutes.
+        """
         return self._call(timeout, "renew", lease)
 
     def revoke(self, lease: int, *, timeout: float | None = None) -> bool:
@@ -3572,6 +3574,7 @@ class KvLease(Held):
     entries are gone for all clients, the block is cancelled, and SessionLost raised.
 
     A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
+    After an outage of the cluster, such as a change of leaders, that time starts again, up to five minutes.
     :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
     :meth:`info`. A lease can be entered once.
     """
