@@ -1,10 +1,12 @@
-"""Three nodes that also serve etcd's clients, and that are killed and come back."""
+"""Three nodes that also serve etcd's clients, and that are killed or frozen and come back."""
 
 from __future__ import annotations
 
 import signal
+import subprocess
+import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -18,14 +20,22 @@ START_S = 300.0
 """The suites leave nodes little of the processors."""
 
 
+def installed_code() -> Path:
+    """Where this Python has Quorate, such as the compiled wheel. In this process the checkout hides it."""
+    asking = "from quorate.bench.runs.scratch import CODE; print(CODE)"
+    return Path(subprocess.check_output([sys.executable, "-P", "-c", asking], text=True).strip())
+
+
 class EtcdNodes(Cluster):
     """The nodes. They have the same addresses after each start."""
 
-    def __init__(self, data: Path, spaces: int) -> None:
-        """``spaces``: how many key spaces they serve."""
+    def __init__(self, data: Path, spaces: int, options: Sequence[str]) -> None:
+        """``spaces``: how many key spaces they serve. ``options``: more for ``quorate serve``."""
         offsets = [number + more for number in range(len(NAMES)) for more in (0, PEER_PORTS, ETCD_PORTS)]
         super().__init__(data, free_port(offsets), GROUPS)
         self.spaces = spaces
+        self.code = installed_code()
+        self._options = options
 
     def address(self, name: str, space: int = 0) -> str:
         return f"127.0.{space}.1:{self._port(name) + ETCD_PORTS}"
@@ -38,7 +48,7 @@ class EtcdNodes(Cluster):
         """Starts nodes, and waits until they serve."""
         for name in names:
             served = (f"--etcd={self.address(name, space)}/space-{space}" for space in range(self.spaces))
-            self.start(name, more=list(served))
+            self.start(name, code=self.code, more=[*served, *self._options])
         self.wait_until_ready(*names, seconds=START_S)
 
     def lose_each(self, seconds: float) -> None:
@@ -56,11 +66,19 @@ class EtcdNodes(Cluster):
         for name in names:
             self.nodes.pop(name).end(signal.SIGKILL)
 
+    def freeze(self, name: str, seconds: float) -> None:
+        """Stops a node's process for a time. Its connections stay open."""
+        process = self.nodes[name].process
+        process.send_signal(signal.SIGSTOP)
+        time.sleep(seconds)
+        process.send_signal(signal.SIGCONT)
+
 
 @contextmanager
-def etcd_nodes(data: Path, spaces: int = 1) -> Iterator[EtcdNodes]:
+def etcd_nodes(data: Path, spaces: int = 1, options: Sequence[str] = ()) -> Iterator[EtcdNodes]:
     """A new cluster, with its data in a folder."""
-    nodes = EtcdNodes(data, spaces)
+    nodes = EtcdNodes(data, spaces, options)
+    print(f"the nodes run the code in {nodes.code}", flush=True)
     try:
         nodes.serve(*NAMES)
         yield nodes
