@@ -7,8 +7,9 @@ from collections.abc import AsyncIterator, Iterable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.errors import Code, CommandRefused, Compacted, TooLarge
+from quorate.primitives.errors import Code, CommandRefused, Compacted
 from quorate.primitives.etcd_machine import EtcdMachine, Op, QueryOp
+from quorate.primitives.etcd_moments import completed
 from quorate.primitives.etcd_reading import (
     EtcdEntries,
     Reading,
@@ -18,7 +19,7 @@ from quorate.primitives.etcd_reading import (
     read_page,
     until_whole,
 )
-from quorate.primitives.etcd_steps import MANY, Refusal, decode_outcome, encode_transaction
+from quorate.primitives.etcd_sending import Sender, send_once
 from quorate.primitives.etcd_steps import EtcdCheck as EtcdCheck
 from quorate.primitives.etcd_steps import EtcdDelete as EtcdDelete
 from quorate.primitives.etcd_steps import EtcdDeleted as EtcdDeleted
@@ -31,11 +32,11 @@ from quorate.primitives.etcd_steps import EtcdRange as EtcdRange
 from quorate.primitives.etcd_steps import EtcdRelation as EtcdRelation
 from quorate.primitives.etcd_steps import EtcdTarget as EtcdTarget
 from quorate.primitives.etcd_steps import EtcdTransaction as EtcdTransaction
+from quorate.primitives.etcd_steps import Refusal
 from quorate.primitives.etcd_watch import EVENTS, EtcdChanges
 from quorate.primitives.gathering import beforehand
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, check_revision
 from quorate.primitives.lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
-from quorate.primitives.limits import REQUEST_BYTES_MAX
 from quorate.primitives.records import U64
 from quorate.primitives.watch import BUFFER_BYTES
 from quorate.primitives.watching import Watch, WatchedHandle
@@ -177,17 +178,21 @@ class Etcd(WatchedHandle):
 
         Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
         rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
-        Raises CommandRefused with etcd's own text, and TooLarge beyond 1.5 MiB."""
+        Each result shows the state at its own step, however large it is. Raises CommandRefused with etcd's
+        own text, and TooLarge for a request of more than 1.5 MiB."""
         transaction = EtcdTransaction(tuple(checks), tuple(then), tuple(otherwise))
+        command, query = partial(self._port.command, self._ref), partial(ask, self._port, self._ref)
+        is_step = self._port.gathering.step is not None  # Then it has only one command.
+
+        def reading(attempt: int = 0) -> Reading:
+            return Reading(query, None if is_step else command)
+
+        send = partial(send_once, command) if is_step else Sender(command, reading).send
         try:
-            body = encode_transaction(transaction)
+            sent = await send(transaction)
         except struct.error as error:
             raise ValueError(f"a number does not fit: {error}") from error
-        if len(body) > REQUEST_BYTES_MAX:
-            raise TooLarge(f"a transaction of {len(body)} bytes; at most {REQUEST_BYTES_MAX} are allowed")
-        answer = await self._port.command(self._ref, Op.TRANSACT, [], body)
-        held, results = decode_outcome(transaction, answer.result, U64.size)
-        return EtcdResult(int(U64.unpack_from(answer.result)[0]), held, results)
+        return EtcdResult(sent.revision, *await completed(transaction, sent, reading))
 
     # --- Ranges ---------------------------------------------------------------------------------------
 
@@ -224,12 +229,9 @@ class Etcd(WatchedHandle):
     ) -> int:  # fmt: skip
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment.
         Returns how many there were. Without an argument it removes all entries."""
-        bounds = _bounds(start, end, prefix)
-        result = await self.transact([], [EtcdDelete(*bounds)])
+        result = await self.transact([], [EtcdDelete(*_bounds(start, end, prefix))])
         removed: EtcdDeleted = result.results[0]
-        if removed.deleted != MANY:
-            return removed.deleted
-        return await Reading(partial(ask, self._port, self._ref)).count(*bounds, result.revision - 1)
+        return removed.deleted
 
     # --- Leases ---------------------------------------------------------------------------------------
 

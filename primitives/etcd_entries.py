@@ -9,6 +9,7 @@ from quorate.primitives.etcd_steps import (
     KEY_BYTES_MAX,
     PAGE,
     EtcdCheck,
+    EtcdEntry,
     EtcdFlag,
     EtcdRange,
     EtcdRelation,
@@ -45,6 +46,11 @@ def is_empty(key: bytes, range_end: bytes) -> bool:
     return range_end != _LAST and range_end <= key
 
 
+def is_within(key: bytes, start: bytes, range_end: bytes) -> bool:
+    """Whether a range has the key. Without an end, it is ``start`` alone."""
+    return start <= key and (range_end == _LAST or key < range_end) if range_end else key == start
+
+
 def numbers_of(row: bytes) -> tuple[int, int, int, int]:
     """The entry's mod revision, create revision, version and lease."""
     mod, created, version, lease = HEAD.unpack_from(row, EVENT_ID_BYTES)
@@ -63,34 +69,49 @@ def encoded(view: View, key: bytes, row: bytes, *, values: bool = True) -> bytes
 def holds(view: View, check: EtcdCheck, passing: Passing) -> bool:
     """Returns whether a check holds now. Raises ``Busy`` if its range has too many entries."""
     if not check.range_end:
-        return _relates(view, check, find(view, check.key))
+        return row_relates(view, check, find(view, check.key))
     if not is_empty(check.key, check.range_end):
         is_there = False
         for _, row in between(view, check.key, end_of(check.range_end), passing=passing):
-            if not _relates(view, check, row):
+            if not row_relates(view, check, row):
                 return False
             is_there = True
         if is_there:
             return True
-    return _relates(view, check, None)
+    return row_relates(view, check, None)
 
 
-def _relates(view: View, check: EtcdCheck, row: bytes | None) -> bool:
-    target, relation = check.target, check.relation
-    if target == EtcdTarget.VALUE:
-        if row is None:
-            return False
-        value = value_of(view, row)
-        order = (value > check.value) - (value < check.value)
+def row_relates(view: View, check: EtcdCheck, row: bytes | None) -> bool:
+    """Whether a check holds for an entry, or for a missing one."""
+    if check.target == EtcdTarget.VALUE:
+        return row is not None and _value_relates(check, value_of(view, row))
+    mod, created, version, lease = (0, 0, 0, 0) if row is None else numbers_of(row)
+    return _numbers_relate(check, mod, created, version, lease)
+
+
+def entry_relates(check: EtcdCheck, entry: EtcdEntry) -> bool:
+    """The same for an entry that a client has read."""
+    if check.target == EtcdTarget.VALUE:
+        return _value_relates(check, entry.value)
+    return _numbers_relate(check, entry.mod_revision, entry.create_revision, entry.version, entry.lease)
+
+
+def _value_relates(check: EtcdCheck, value: bytes) -> bool:
+    return _is_related(check.relation, (value > check.value) - (value < check.value))
+
+
+def _numbers_relate(check: EtcdCheck, mod: int, created: int, version: int, lease: int) -> bool:
+    target = check.target
+    if target == EtcdTarget.MOD:
+        found = mod
+    elif target == EtcdTarget.CREATE:
+        found = created
     else:
-        mod, created, version, lease = (0, 0, 0, 0) if row is None else numbers_of(row)
-        if target == EtcdTarget.MOD:
-            found = mod
-        elif target == EtcdTarget.CREATE:
-            found = created
-        else:
-            found = version if target == EtcdTarget.VERSION else lease
-        order = (found > check.number) - (found < check.number)
+        found = version if target == EtcdTarget.VERSION else lease
+    return _is_related(check.relation, (found > check.number) - (found < check.number))
+
+
+def _is_related(relation: int, order: int) -> bool:
     if relation == EtcdRelation.EQUAL:
         return order == 0
     if relation == EtcdRelation.NOT_EQUAL:
@@ -104,6 +125,15 @@ def _relates(view: View, check: EtcdCheck, row: bytes | None) -> bool:
 def _passes(asked: EtcdRange, row: bytes) -> bool:
     """Whether the filters of a range let the entry pass."""
     mod, created, _, _ = numbers_of(row)
+    return _revisions_pass(asked, mod, created)
+
+
+def entry_passes(asked: EtcdRange, entry: EtcdEntry) -> bool:
+    """The same for an entry that a client has read."""
+    return _revisions_pass(asked, entry.mod_revision, entry.create_revision)
+
+
+def _revisions_pass(asked: EtcdRange, mod: int, created: int) -> bool:
     return (
         asked.min_mod <= mod and asked.min_create <= created
         and (not asked.max_mod or mod <= asked.max_mod)

@@ -22,6 +22,7 @@ from quorate.primitives.etcd_steps import (
     MALFORMED,
     Refused,
     decode_keys,
+    decode_large,
     decode_put,
     decode_range,
     decode_transaction,
@@ -29,6 +30,7 @@ from quorate.primitives.etcd_steps import (
     has_put,
 )
 from quorate.primitives.etcd_steps import Refusal as Refusal
+from quorate.primitives.etcd_verdicts import Verdicts
 from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.limits import (
     INT_MAX,
@@ -61,6 +63,9 @@ class Op:
     """``[lease…]``. Answers for each its time to live in seconds, 8 bytes; 0: it has ended."""
     HOLD: Final = 10
     """``[revision]``: no compaction removes it for ``etcd_revisions.HOLD_MS``."""
+    TRANSACT_LARGE: Final = 11
+    """``[revision]``, body: a large transaction, and verdicts at that revision unless it is 0. Answers like
+    TRANSACT. See ``etcd_transactions``."""
 
 
 class QueryOp:
@@ -92,6 +97,8 @@ class QueryOp:
     """The same for COUNT."""
     AT_KEPT: Final = 18
     """The same for AT."""
+    READ_LARGE: Final = 19
+    """Like TRANSACT_LARGE, for a transaction that changes nothing."""
 
 
 RENEWED_MAX: Final = 256
@@ -118,6 +125,15 @@ def _transact(ctx: Context, args: list[Any], body: bytes) -> Result:
         key, value, lease = alone
         return Code.OK, etcd_transactions.put_alone(ctx, key, value, lease)
     return Code.OK, etcd_transactions.transact(ctx, decode_transaction(body))
+
+
+def _transact_large(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    if len(body) > REQUEST_BYTES_MAX:
+        return TOO_LARGE
+    transaction, given = decode_large(body)
+    return Code.OK, etcd_transactions.transact(ctx, transaction, Verdicts(ctx, transaction, args[0], given))
 
 
 def _grant(ctx: Context, args: list[Any]) -> Result:
@@ -203,11 +219,18 @@ def _read(view: View, args: list[Any], body: bytes) -> Result:
     return BAD_ARGS if args else (Code.OK, etcd_transactions.read(view, decode_transaction(body)))
 
 
+def _read_large(view: View, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    transaction, given = decode_large(body)
+    return Code.OK, etcd_transactions.read(view, transaction, Verdicts(view, transaction, args[0], given))
+
+
 _QUERIES: Final[dict[int, Callable[[View, list[Any], bytes], Result]]] = {
     QueryOp.RANGE: _range, QueryOp.COUNT: _count, QueryOp.LEASE: _lease, QueryOp.LEASE_KEYS: _lease_keys,
     QueryOp.LEASES: _leases, QueryOp.STATE: _state, QueryOp.AT: _at, QueryOp.READ: _read,
     QueryOp.RANGE_KEPT: partial(_range, is_kept=True), QueryOp.COUNT_KEPT: partial(_count, is_kept=True),
-    QueryOp.AT_KEPT: partial(_at, is_kept=True),
+    QueryOp.AT_KEPT: partial(_at, is_kept=True), QueryOp.READ_LARGE: _read_large,
 }  # fmt: skip
 
 
@@ -221,7 +244,7 @@ class _Transact(Operation):
         if not body:
             return True
         try:
-            return has_put(decode_transaction(body))
+            return has_put(decode_large(body)[0] if self.arguments else decode_transaction(body))
         except (Refused, *MALFORMED):  # The command will be refused.
             return False
 
@@ -244,6 +267,10 @@ class EtcdMachine(Machine):
             Op.HOLD: Operation(
                 "HOLD", Number("revision", 1), space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES
             ),
+            Op.TRANSACT_LARGE: _Transact(
+                "TRANSACT_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
+                space=Space.TAKES, level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
         },
         {
             QueryOp.RANGE: Operation("RANGE", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX),
@@ -265,6 +292,10 @@ class EtcdMachine(Machine):
                 level=LEVEL_OF_LARGE_KEY_SPACES,
             ),
             QueryOp.AT_KEPT: Operation("AT_KEPT", _REVISION, level=LEVEL_OF_LARGE_KEY_SPACES),
+            QueryOp.READ_LARGE: Operation(
+                "READ_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
+                level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
         },
         level=6,
     )  # fmt: skip
@@ -282,6 +313,8 @@ class EtcdMachine(Machine):
         try:
             if op == Op.TRANSACT:
                 return _transact(ctx, args, body)
+            if op == Op.TRANSACT_LARGE:
+                return _transact_large(ctx, args, body)
             if body:
                 return BAD_ARGS
             if op == Op.COMPACT:
@@ -304,7 +337,7 @@ class EtcdMachine(Machine):
 
     def code_in_transaction(self, op: int, result: bytes) -> int:
         """TRANSACT misses its condition if its checks fail and it has no steps for that case."""
-        is_unmet = op == Op.TRANSACT and result[U64.size :] == encode_outcome(False, [])
+        is_unmet = op in (Op.TRANSACT, Op.TRANSACT_LARGE) and result[U64.size :] == encode_outcome(False, [])
         return Code.CONDITION if is_unmet else Code.OK
 
     def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:

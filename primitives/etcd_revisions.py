@@ -140,6 +140,12 @@ def to_watch(view: View, revision: int, *, is_kept: bool = False) -> int:
     return max(_at(view, state, first) - 1, view.primitive.revision)
 
 
+def since(view: View, revision: int) -> int | None:
+    """Returns the group's revision at which ``revision`` took effect; None unless it is kept."""
+    state = of(view)
+    return _at(view, state, revision) if _kept(view, state) <= revision <= state.revision else None
+
+
 def compact(ctx: Context, revision: int) -> None:
     """Removes what the entries were before ``revision``, in slices. Watches may still begin with its changes.
     Raises :class:`Refused`."""

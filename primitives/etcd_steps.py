@@ -18,6 +18,11 @@ WIDTH_MAX: Final = 128
 it."""
 STEPS_MAX: Final = 1024
 """Checks and steps of a transaction, with all that it contains."""
+LARGE_WIDTH_MAX: Final = 4096
+LARGE_STEPS_MAX: Final = 3 * LARGE_WIDTH_MAX
+"""The same two limits for a large transaction."""
+CLEANING: Final = "the entries of ranges that were removed just now are still being cleaned up"
+"""Why a transaction is refused for the moment."""
 MANY: Final = (1 << 64) - 1
 """In place of the number of removed entries: they were too many to count at once. Who wants to know counts
 them at the revision before."""
@@ -170,7 +175,7 @@ class EtcdRange(NamedTuple):
     revision: int = 0
     """Read as it was at that revision; 0: now."""
     limit: int = 0
-    """The most entries to return; 0: as many as fit into an answer."""
+    """The most entries to return; 0: all."""
     flags: int = 0
     min_mod: int = 0
     max_mod: int = 0
@@ -206,16 +211,16 @@ class EtcdPage(NamedTuple):
     total: int
     """The entries of the whole range, whatever its limit and filters are."""
     is_counted: bool
-    """False: there are more than ``total``."""
+    """False: there are more than ``total``, which :attr:`EtcdFlag.UNCOUNTED` permits."""
     after: bytes
-    """The key behind which to go on reading, see :func:`rest_of`; empty: nothing follows."""
+    """The key behind which to go on reading, if the limit has kept entries out; empty: nothing follows."""
 
 
 class EtcdDeleted(NamedTuple):
     """What a delete has removed."""
 
     deleted: int
-    """:data:`MANY`: count the range at the revision before. It has the removed entries, too."""
+    """How many entries it has removed."""
     entries: tuple[EtcdEntry, ...]
     """With :attr:`EtcdFlag.PREVIOUS`."""
 
@@ -398,6 +403,18 @@ def decode_transaction(data: bytes) -> EtcdTransaction:
     return transaction
 
 
+def decode_large(data: bytes) -> tuple[EtcdTransaction, list[bytes]]:
+    """Decodes a large transaction and the verdicts behind it. Raises like :func:`decode_transaction`."""
+    reader = _Reader(data)
+    reader.left = LARGE_STEPS_MAX
+    transaction = reader.transaction(WIDTH_MAX)
+    verdicts: list[bytes] = []
+    while reader.at < len(data) and len(verdicts) < LARGE_STEPS_MAX:
+        verdicts.append(reader.sized())
+    reader.end()
+    return transaction, verdicts
+
+
 def decode_put(data: bytes) -> tuple[bytes, bytes, int] | None:
     """Returns key, value and lease of a transaction that is a single put without flags, as most are; None for
     any other, and for a malformed one."""
@@ -490,6 +507,13 @@ def encode_outcome(held: bool, results: list[bytes]) -> bytes:
     for result in results:
         parts += (U32.pack(len(result)), result)
     return b"".join(parts)
+
+
+def has_changed(result: Any) -> bool:
+    """Whether a step with this result has changed something."""
+    if isinstance(result, EtcdOutcome):
+        return any(has_changed(one) for one in result.results)
+    return result.deleted > 0 if isinstance(result, EtcdDeleted) else not isinstance(result, EtcdPage)
 
 
 def rest_of(asked: EtcdRange, page: EtcdPage, revision: int) -> EtcdRange | None:

@@ -2,6 +2,9 @@
 
 All checks are judged first, those of transactions within the transaction, too. Then the steps run one after
 the other, and each sees what the earlier ones did. Whatever they change has one revision.
+
+From level 9 on there are *large* transactions, too. They have more steps, remove more ranges, and may come
+with verdicts on ranges that are too long to look through: see ``etcd_verdicts``.
 """
 
 from __future__ import annotations
@@ -20,13 +23,16 @@ from quorate.primitives.etcd_entries import (
     read_range,
 )
 from quorate.primitives.etcd_steps import (
+    CLEANING,
     END,
     HEAD,
     KEY_BYTES_MAX,
+    LARGE_WIDTH_MAX,
     MANY,
     PUT_PART,
     REMOVED_PART,
     WIDTH_MAX,
+    EtcdCheck,
     EtcdDelete,
     EtcdFlag,
     EtcdPut,
@@ -36,15 +42,17 @@ from quorate.primitives.etcd_steps import (
     Refused,
     encode_outcome,
 )
+from quorate.primitives.etcd_verdicts import Verdicts, emptiness
 from quorate.primitives.kv_versions import (
+    REMOVALS_MAX,
     Busy,
     Passing,
     between,
     claim,
+    cleaning,
     delete,
     delete_at_once,
     find,
-    is_cleaning,
     put,
     value_of,
 )
@@ -62,6 +70,12 @@ _PASSED_MAX: Final = 3000
 """Entries that a command looks at."""
 _READ_MAX: Final = 20_000
 """Entries that a query looks at."""
+_CHECKED_MAX: Final = 1000
+"""Entries that checks look at before they turn to their verdicts."""
+LARGE_REMOVALS_MAX: Final = 256
+"""Removals that may be left to clean up after a large transaction."""
+_LARGE_SINGLES_MAX: Final = 1000
+"""Entries of ranges that a large transaction removes one by one, and one more for each range."""
 _ANSWER_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX
 _NONE_DELETED: Final = U64.pack(0)
 _PUT_FLAGS: Final = EtcdFlag.PREVIOUS | EtcdFlag.KEEP_VALUE | EtcdFlag.KEEP_LEASE
@@ -71,9 +85,9 @@ _RANGE_FLAGS: Final = EtcdFlag.KEYS_ONLY | EtcdFlag.COUNT_ONLY | EtcdFlag.REVERS
 # --- What etcd refuses whatever the state is --------------------------------------------------------------
 
 
-def check(transaction: EtcdTransaction) -> None:
+def check(transaction: EtcdTransaction, width_max: int = WIDTH_MAX) -> None:
     """Raises :class:`Refused` for a transaction that etcd refuses whatever the state is."""
-    _check_steps(transaction, WIDTH_MAX)
+    _check_steps(transaction, width_max)
     for steps in (transaction.then, transaction.otherwise):
         if len(steps) > 1 or (steps and type(steps[0]) is EtcdTransaction):
             _check_overlaps(steps)
@@ -123,43 +137,53 @@ def _check_key(key: bytes, range_end: bytes) -> None:
         raise Refused(Refusal.TOO_LARGE)
 
 
-_Bounds = tuple[bytes, bytes]
-"""A range that a transaction removes. The end is empty for a single key."""
+class _Changed:
+    """What steps put and remove."""
+
+    __slots__ = ("put", "ranges", "removed")
+
+    def __init__(self) -> None:
+        self.put: Final[dict[bytes, None]] = {}
+        self.removed: Final[set[bytes]] = set()
+        self.ranges: Final[list[tuple[bytes, bytes]]] = []
+
+    def check_put(self, key: bytes) -> None:
+        """Raises :class:`Refused` if the key is among them."""
+        if key in self.put or key in self.removed:
+            raise Refused(Refusal.DUPLICATE_KEY)
+        for start, end in self.ranges:
+            if start <= key < end:
+                raise Refused(Refusal.DUPLICATE_KEY)
 
 
-def _check_overlaps(steps: tuple[Any, ...]) -> tuple[dict[bytes, None], list[_Bounds]]:
-    """Refuses to put a key twice, or to put and to remove it. Returns what the steps put and remove.
+def _check_overlaps(steps: tuple[Any, ...]) -> _Changed:
+    """Refuses to put a key twice, or to put and to remove it.
 
     Like etcd it does not see that a range without an end has a key, nor that a later transaction removes what
     an earlier one puts."""
-    removed = [(step.key, step.range_end) for step in steps if type(step) is EtcdDelete]
-    keys: dict[bytes, None] = {}
+    changed = _Changed()
+    for step in steps:
+        if type(step) is EtcdDelete:
+            if step.range_end:
+                changed.ranges.append((step.key, step.range_end))
+            else:
+                changed.removed.add(step.key)
     for step in steps:
         if type(step) is not EtcdTransaction:
             continue
-        then, removed_then = _check_overlaps(step.then)
-        otherwise, removed_otherwise = _check_overlaps(step.otherwise)
-        for key in then:
-            _check_put(key, keys, removed)
-        for key in otherwise:
-            _check_put(key, keys, removed)
-        keys.update(then)
-        keys.update(otherwise)
-        removed += removed_then
-        removed += removed_otherwise
+        branches = [_check_overlaps(step.then), _check_overlaps(step.otherwise)]
+        for branch in branches:
+            for key in branch.put:
+                changed.check_put(key)
+        for branch in branches:
+            changed.put.update(branch.put)
+            changed.removed.update(branch.removed)
+            changed.ranges.extend(branch.ranges)
     for step in steps:
         if type(step) is EtcdPut:
-            _check_put(step.key, keys, removed)
-            keys[step.key] = None
-    return keys, removed
-
-
-def _check_put(key: bytes, keys: dict[bytes, None], removed: list[_Bounds]) -> None:
-    if key in keys:
-        raise Refused(Refusal.DUPLICATE_KEY)
-    for start, end in removed:
-        if start <= key < end or (key == start and not end):
-            raise Refused(Refusal.DUPLICATE_KEY)
+            changed.check_put(step.key)
+            changed.put[step.key] = None
+    return changed
 
 
 # --- Running ----------------------------------------------------------------------------------------------
@@ -177,14 +201,24 @@ class _Plan:
         """Those of the transactions among the steps."""
 
 
-def _plan(view: View, transaction: EtcdTransaction, passing: Passing) -> _Plan:
+def _plan(view: View, transaction: EtcdTransaction, passing: Passing, verdicts: Verdicts | None) -> _Plan:
     held = True
     for one in transaction.checks:
-        if not holds(view, one, passing):
+        if not _holds(view, one, passing, verdicts):
             held = False
             break
     steps = transaction.then if held else transaction.otherwise
-    return _Plan(held, steps, [_plan(view, step, passing) for step in steps if type(step) is EtcdTransaction])
+    within = [_plan(view, step, passing, verdicts) for step in steps if type(step) is EtcdTransaction]
+    return _Plan(held, steps, within)
+
+
+def _holds(view: View, one: EtcdCheck, passing: Passing, verdicts: Verdicts | None) -> bool:
+    if verdicts is None or not verdicts.revision:
+        return holds(view, one, passing)
+    try:
+        return holds(view, one, passing)
+    except Busy:
+        return verdicts.holds(one)
 
 
 class _Reading:
@@ -226,10 +260,14 @@ class _Reading:
 class _Writing(_Reading):
     """Runs the steps of a transaction that may change something."""
 
-    __slots__ = ("_ctx", "_free", "_gone", "_is_sole", "_puts", "_removals", "_revision")
+    __slots__ = ("_ctx", "_free", "_gone", "_is_sole", "_puts", "_removals", "_removals_max", "_revision",
+                 "_verdicts")  # fmt: skip
 
-    def __init__(self, ctx: Context, passing: Passing) -> None:
+    def __init__(self, ctx: Context, passing: Passing, verdicts: Verdicts | None) -> None:
         super().__init__(ctx, passing)
+        self._verdicts: Final = verdicts
+        """None: the transaction is not a large one."""
+        self._removals_max = REMOVALS_MAX
         self._ctx: Final = ctx
         self._revision: Final = etcd_revisions.present(ctx) + 1
         self._gone: Final = HEAD.pack(self._revision, 0, 0, 0)
@@ -246,6 +284,13 @@ class _Writing(_Reading):
         ranges = self._look_through(plan)
         self._check_revisions(plan)
         self._free = ROWS_MAX - PUT_ROWS * self._puts - DELETE_ROWS * self._removals
+        if self._verdicts is not None and self._puts + self._removals <= LARGE_WIDTH_MAX:
+            free = DELETE_ROWS * (_LARGE_SINGLES_MAX + ranges)
+            self._ctx.allow(ROWS_MAX - self._free + free + ranges)
+            self._free = free
+            self._passing.left += ranges
+            if ranges and cleaning(self._ctx) < REMOVALS_MAX:
+                self._removals_max = LARGE_REMOVALS_MAX
         self._is_sole = self._puts + self._removals == 1 and not ranges
         if self._free < 0:
             raise Refused(Refusal.TOO_MANY_STEPS)
@@ -322,14 +367,25 @@ class _Writing(_Reading):
             return _NONE_DELETED
         start, end = step.key, end_of(step.range_end)
         rows: list[tuple[bytes, bytes]] = []
-        for row in between(self._ctx, start, end, passing=self._passing):
-            rows.append(row)
-            if DELETE_ROWS * len(rows) > self._free:
-                delete_at_once(self._ctx, start, end, self._gone)
-                self.changed = True
-                return U64.pack(MANY)
-        self._free -= DELETE_ROWS * len(rows)
-        return self._remove(rows, step.flags)
+        try:
+            for row in between(self._ctx, start, end, passing=self._passing):
+                rows.append(row)
+                if DELETE_ROWS * len(rows) > self._free:
+                    break
+        except Busy:
+            verdicts = self._verdicts
+            if verdicts is None or not (rows or self.changed or verdicts.revision):
+                raise
+            # Only the first change must be a real one, since it makes the revision.
+            if not rows and not self.changed and verdicts.holds(emptiness(step)):
+                return _NONE_DELETED
+        else:
+            if DELETE_ROWS * len(rows) <= self._free:
+                self._free -= DELETE_ROWS * len(rows)
+                return self._remove(rows, step.flags)
+        delete_at_once(self._ctx, start, end, self._gone, self._removals_max)
+        self.changed = True
+        return U64.pack(MANY)
 
     def conclude(self) -> int:
         """Returns the key space's revision after all steps."""
@@ -359,34 +415,48 @@ def put_alone(ctx: Context, key: bytes, value: bytes, lease: int) -> bytes:
     return U64.pack(revision) + _OF_A_PUT
 
 
-def transact(ctx: Context, transaction: EtcdTransaction) -> bytes:
-    """Runs a transaction. Returns the revision and the outcome. Raises :class:`Refused`, and ValueError for
-    unknown flags."""
-    check(transaction)
+def transact(ctx: Context, transaction: EtcdTransaction, verdicts: Verdicts | None = None) -> bytes:
+    """Runs a transaction, a large one with ``verdicts``. Returns the revision and the outcome. Raises
+    :class:`Refused`, and ValueError for unknown flags."""
+    check(transaction, WIDTH_MAX if verdicts is None else LARGE_WIDTH_MAX)
     passing = Passing(_PASSED_MAX)
+    was_cleaning = False
+    if verdicts is not None:
+        was_cleaning = cleaning(ctx) > 0
+        ctx.allow(LARGE_WIDTH_MAX // 2)  # Each range of an earlier revision may scan a row.
     try:
-        plan = _plan(ctx, transaction, passing)
-        writing = _Writing(ctx, passing)
+        plan = _plan(ctx, transaction, _for_checks(passing, verdicts), verdicts)
+        writing = _Writing(ctx, passing, verdicts)
         writing.prepare(plan)
         outcome = writing.run(plan)
     except Busy:
-        raise _too_many(ctx, _PASSED_MAX) from None
+        if verdicts is None:
+            raise _too_many(cleaning(ctx) > 0, _PASSED_MAX) from None
+        if was_cleaning or cleaning(ctx) < LARGE_REMOVALS_MAX:
+            raise _too_many(was_cleaning, _PASSED_MAX) from None
+        text = f"the transaction removes more than {LARGE_REMOVALS_MAX} large ranges: remove fewer at a time"
+        raise Refused(text, Code.TOO_LARGE) from None
     return U64.pack(writing.conclude()) + outcome
 
 
-def read(view: View, transaction: EtcdTransaction) -> bytes:
+def read(view: View, transaction: EtcdTransaction, verdicts: Verdicts | None = None) -> bytes:
     """The same for a transaction that only reads, as a query."""
-    check(transaction)
-    passing = Passing(_READ_MAX)
+    check(transaction, WIDTH_MAX if verdicts is None else LARGE_WIDTH_MAX)
+    most = _READ_MAX if verdicts is None else _PASSED_MAX
+    passing = Passing(most)
     try:
-        outcome = _Reading(view, passing).run(_plan(view, transaction, passing))
+        plan = _plan(view, transaction, _for_checks(passing, verdicts), verdicts)
+        outcome = _Reading(view, passing).run(plan)
     except Busy:
-        raise _too_many(view, _READ_MAX) from None
+        raise _too_many(cleaning(view) > 0, most) from None
     return U64.pack(etcd_revisions.present(view)) + outcome
 
 
-def _too_many(view: View, most: int) -> Refused:
-    if is_cleaning(view):
-        text = "the entries of ranges that were removed just now are still being cleaned up"
-        return Refused(text, Code.OVERLOADED)
+def _for_checks(passing: Passing, verdicts: Verdicts | None) -> Passing:
+    return passing if verdicts is None or not verdicts.revision else Passing(_CHECKED_MAX)
+
+
+def _too_many(is_cleaning: bool, most: int) -> Refused:
+    if is_cleaning:
+        return Refused(CLEANING, Code.OVERLOADED)
     return Refused(f"the transaction looks at more than {most} entries: look at fewer", Code.TOO_LARGE)

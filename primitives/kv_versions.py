@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterator
+from functools import lru_cache
 from heapq import merge
 from itertools import islice
 from operator import itemgetter
@@ -293,9 +294,15 @@ def _place(key: bytes) -> bytes:
 def _removals(view: View) -> list[_Removal]:
     """The removals whose entries may still be there, in their order."""
     row = view.view(META).get(_REMOVALS)
+    return [] if row is None else _decode_removals(row)
+
+
+@lru_cache(maxsize=1)
+def _decode_removals(row: bytes) -> list[_Removal]:
+    """Each step of a transaction needs the same list. Do not change it."""
     removals: list[_Removal] = []
     at = 0
-    while row is not None and at < len(row):
+    while at < len(row):
         event_id, start_bytes, end_bytes = _REMOVAL.unpack_from(row, at)
         at += _REMOVAL.size
         middle, after = at + start_bytes, at + start_bytes + end_bytes
@@ -377,20 +384,20 @@ def delete_between(ctx: Context, start: bytes, end: bytes, passing: Passing, hea
     return True
 
 
-def delete_at_once(ctx: Context, start: bytes, end: bytes, head: bytes) -> None:
+def delete_at_once(ctx: Context, start: bytes, end: bytes, head: bytes, most: int = REMOVALS_MAX) -> None:
     """Removes the entries from ``start`` to before ``end`` (empty: to the last), however many there are.
-    Raises :class:`Busy`."""
+    Raises :class:`Busy` if ``most`` removals are still being cleaned up."""
     removals = _removals(ctx)
-    if len(removals) == REMOVALS_MAX:
+    if len(removals) >= most:
         raise Busy
     event_id = ctx.emit(RANGE_REMOVED, b"", head + U32.pack(len(start)) + start + end)
     _set_removals(ctx, [*removals, _Removal(event_id, start, end)])
     ctx.arm(0, _REMOVE + event_id)
 
 
-def is_cleaning(view: View) -> bool:
-    """Returns whether entries of removed ranges are still there."""
-    return view.view(META).get(_REMOVALS) is not None
+def cleaning(view: View) -> int:
+    """Returns the number of removed ranges whose entries are still there."""
+    return len(_removals(view))
 
 
 def claim(ctx: Context, key: bytes) -> bytes | None:

@@ -113,6 +113,11 @@ class View(ABC):
     def event(self, event_id: bytes) -> bytes | None:
         """Returns the value of an event of this partition, or None if the history no longer has it."""
 
+    @abstractmethod
+    def changes_after(self, revision: int) -> Iterator[tuple[bytes, int]]:
+        """Iterates over the key and the size of each event behind a revision, which the history must still
+        have. Emit no event meanwhile."""
+
 
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Context(View):
@@ -132,6 +137,10 @@ class Context(View):
     @abstractmethod
     def table(self, number: int) -> Table:
         """Returns table ``number`` (0 to 255) of this partition, for reading and writing."""
+
+    @abstractmethod
+    def allow(self, rows: int) -> None:
+        """Lets this command write so many rows beyond the usual limit, and scan accordingly."""
 
     @abstractmethod
     def arm(self, deadline_ms: int, payload: bytes) -> bytes:

@@ -207,6 +207,14 @@ class HostContext(CatalogContext):
         row = (instance.history or self._history(instance)).table.get(event_id)
         return None if row is None else value_of(row)
 
+    def changes_after(self, revision: int) -> Iterator[tuple[bytes, int]]:
+        instance = self._here
+        for event in (instance.history or self._history(instance)).after(U64.pack(revision) + b"\xff\xff"):
+            yield event.key, len(event.key) + len(event.value)
+
+    def allow(self, rows: int) -> None:
+        self._tables.allow(rows)
+
     def _history(self, instance: Instance) -> History:
         history = instance.history = self._histories.of(instance.key, instance.target)
         history.is_kept = instance.machine.KEEPS_HISTORY

@@ -102,9 +102,10 @@ class Tables:
     generations, and the older one is dropped as a whole.
     """
 
-    __slots__ = ("_budget", "_cache_bytes_max", "_caching", "_dirty", "_host_left", "_host_max", "_old_bytes",
-                 "_rows", "_rows_left", "_rows_max", "_saved_bytes", "_scans_left", "_scans_max", "_tables",
-                 "_young_bytes", "bytes", "failure", "object_bytes", "undo")  # fmt: skip
+    __slots__ = ("_allowed", "_budget", "_cache_bytes_max", "_caching", "_dirty", "_host_left", "_host_max",
+                 "_old_bytes", "_rows", "_rows_left", "_rows_max", "_saved_bytes", "_scans_left",
+                 "_scans_max", "_tables", "_young_bytes", "bytes", "failure", "object_bytes",
+                 "undo")  # fmt: skip
 
     def __init__(
         self, rows: Rows, *, rows_a_command_max: int, cache_bytes_max: int, budget: CacheBudget | None = None
@@ -120,6 +121,8 @@ class Tables:
         scans."""
         self._host_left = self._host_max
         self._scans_left = self._scans_max
+        self._allowed = 0
+        """The rows that the current command may write beyond the limit."""
         self._caching: dict[bytes, BufferedTable] = {}
         """By prefix: the tables with clean rows."""
         self._young_bytes = self._old_bytes = 0
@@ -177,6 +180,7 @@ class Tables:
         self._rows_left = self._rows_max
         self._host_left = self._host_max
         self._scans_left = self._scans_max
+        self._allowed = 0
         self.failure = None
         self._saved_bytes = self.bytes
 
@@ -191,15 +195,22 @@ class Tables:
         last one wrote."""
         written = self.written()
         self._rows_left, self._host_left = self._rows_max, self._host_max
+        self._allowed = 0
         return written
+
+    def allow(self, rows: int) -> None:
+        """Lets the current command write so many rows more, and scan accordingly."""
+        self._allowed += rows
+        self._rows_left += rows
+        self._scans_left += SCANS_A_ROW * rows
 
     def used(self) -> int:
         """The number of state machines' rows written since :meth:`begin`."""
-        return self._rows_max - self._rows_left
+        return self._rows_max + self._allowed - self._rows_left
 
     def written(self) -> int:
         """The number of all rows written since :meth:`begin`."""
-        return self._rows_max - self._rows_left + self._host_max - self._host_left
+        return self.used() + self._host_max - self._host_left
 
     def rollback(self) -> None:
         """Returns to the savepoint."""

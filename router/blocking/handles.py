@@ -3155,7 +3155,8 @@ class Etcd(Handle):
 
         Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
         rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
-        Raises CommandRefused with etcd's own text, and TooLarge beyond 1.5 MiB.
+        Each result shows the state at its own step, however large it is. Raises CommandRefused with etcd's
+        own text, and TooLarge for a request of more than 1.5 MiB.
         """
         return self._call(
             timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from quorate.primitives.errors import Code
+from quorate.primitives.errors import Code, Overloaded
 from quorate.primitives.etcd_machine import Op, QueryOp
 from quorate.primitives.etcd_steps import HEAD, PAGE, EtcdFlag, EtcdRange, encode_put, encode_range
 from quorate.primitives.handle import SEQUENTIAL
@@ -23,6 +23,7 @@ from quorate.router.session.calls import Call as Asked
 from quorate.router.session.calls import CallKind
 from quorate.router.session.core import SessionCore
 from quorate.shards.etcd.link import FAILED, Link
+from quorate.shards.etcd.refusals import is_crowd
 from quorate.shards.etcd.varints import Malformed, read_varint, varint
 from quorate.shards.process.faults import ends_node, faults
 
@@ -175,7 +176,10 @@ class DirectCalls:
         if body is None:
             return False
         now_ms = self._driver.begin()
-        asked = self._core.command(now_ms, self._ref, Op.TRANSACT, [], body)
+        try:
+            asked = self._core.command(now_ms, self._ref, Op.TRANSACT, [], body)
+        except Overloaded:  # A task waits for its turn.
+            return False
         self._follow(_DirectCall(self, link, call, message, now_ms), asked)
         return True
 
@@ -190,7 +194,10 @@ class DirectCalls:
         body, is_local = found
         now_ms = self._driver.begin()
         level = SEQUENTIAL if is_local else None
-        asked = self._core.query(now_ms, self._ref, QueryOp.RANGE, [], body, None, None, level)
+        try:
+            asked = self._core.query(now_ms, self._ref, QueryOp.RANGE, [], body, None, None, level)
+        except Overloaded:
+            return False
         self._follow(_DirectCall(self, link, call, message, now_ms), asked)
         return True
 
@@ -241,11 +248,11 @@ class DirectCalls:
 
     def _answer(self, begun: _DirectCall, asked: Asked) -> None:
         link, call, answer = begun.link, begun.call, asked.answer
-        if asked.error is not None:
+        if asked.error is not None and not is_crowd(asked.error):
             failure = self._explain(asked.error)
             link.connection.fail(call, failure.code, failure.text)
             return
-        if answer is None or answer.code != Code.OK:
+        if asked.error is not None or answer is None or answer.code != Code.OK:
             self._leave(link, call, begun.message, True)
             return
         result = answer.result

@@ -66,7 +66,8 @@ _TERM: Final = 1
 _NAME_SHOWN: Final = 100
 """The audit log has so much of a name that failed to log in."""
 
-Method = Callable[["_Session", Message], Awaitable[Fields]]
+Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
+"""Returns the fields of its answer, or the encoded answer."""
 
 
 class _Session:
@@ -351,7 +352,7 @@ class Gateway:
             ("KV/Range", "Range", "Range", _of_space(keys.read_range)),
             ("KV/Put", "Put", "Put", _of_space(keys.put)),
             ("KV/DeleteRange", "DeleteRange", "DeleteRange", _of_space(keys.delete_range)),
-            ("KV/Txn", "Txn", "Txn", _of_space(keys.transact)),
+            ("KV/Txn", "Txn", "Txn", _of_space(partial(keys.transact, width_max=self._settings.max_txn_ops))),
             ("KV/Compact", "Compaction", "Compaction", _of_space(keys.compact)),
             ("Lease/LeaseGrant", "LeaseGrant", "LeaseGrant", _grant),
             ("Lease/LeaseRevoke", "LeaseRevoke", "LeaseRevoke", _of_space(leases.revoke)),
@@ -388,7 +389,8 @@ class Gateway:
                 text = f"grpc: error unmarshalling request: {error}"
                 raise Failure(Status.INTERNAL, text) from None
             async with self._session(peer) as session:
-                return encode(told, await method(session, message))
+                answer = await method(session, message)
+                return answer if isinstance(answer, bytes) else encode(told, answer)
 
         return serve
 
@@ -455,7 +457,7 @@ class Gateway:
         return None
 
 
-def _of_space(function: Callable[[KeySpace, Message], Awaitable[Fields]]) -> Method:
+def _of_space(function: Callable[[KeySpace, Message], Awaitable[Fields | bytes]]) -> Method:
     return lambda session, request: function(session.space, request)
 
 

@@ -53,6 +53,11 @@ def elsewhere(what: str, command: str) -> Failure:
     return Failure(Status.UNIMPLEMENTED, f"etcdserver: {what} is not served here: use `quorate {command}`")
 
 
+def is_crowd(error: BaseException) -> bool:
+    """Whether a call was refused only because of other calls, and can wait for its turn."""
+    return isinstance(error, Overloaded) and not isinstance(error, (DiskFull, QuotaExceeded))
+
+
 def failure_of(error: QuorateError | trio.TooSlowError) -> Failure:
     """What an error of the cluster is to a client of etcd."""
     if isinstance(error, CommandRefused):

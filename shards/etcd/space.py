@@ -8,22 +8,19 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import trio
 
-from quorate.primitives.errors import Code, QuorateError
+from quorate.primitives.errors import Code, Overloaded, QuorateError
 from quorate.primitives.etcd_counts import Counts
-from quorate.primitives.etcd_machine import EtcdMachine, Op, QueryOp
+from quorate.primitives.etcd_machine import EtcdMachine, QueryOp
+from quorate.primitives.etcd_moments import completed
 from quorate.primitives.etcd_reading import Pages, Reading, ask, until_whole
+from quorate.primitives.etcd_sending import PASSING, PAUSE_S, PAUSE_S_MAX, Sender
 from quorate.primitives.etcd_steps import (
-    MANY,
-    EtcdDelete,
-    EtcdDeleted,
     EtcdEntry,
     EtcdFlag,
     EtcdOutcome,
     EtcdPage,
     EtcdRange,
     EtcdTransaction,
-    decode_outcome,
-    encode_transaction,
 )
 from quorate.primitives.handle import LINEARIZABLE, SEQUENTIAL
 from quorate.primitives.position import Position
@@ -31,8 +28,7 @@ from quorate.primitives.records import U64, Answer
 from quorate.primitives.reference import Reference
 from quorate.primitives.watch import WatchPort
 from quorate.router.client.client import Client
-from quorate.shards.etcd.refusals import failure_of
-from quorate.shards.etcd.translation import changes_nothing
+from quorate.shards.etcd.refusals import failure_of, is_crowd
 from quorate.shards.etcd.varints import varint
 
 T = TypeVar("T")
@@ -80,6 +76,7 @@ class KeySpace:
     def __init__(self, client: Client, namespace: str, member: Member) -> None:
         self._client: Final = client
         self._counts: Final = Counts()
+        self._sender: Final = Sender(self._command, self._reading, query=self._query, is_wide=True)
         self.keeper = self
         """Holds the revisions of long reads, which needs the right to write."""
         self.ref: Final = Reference(namespace, NAME, EtcdMachine.TYPE, 0, None)
@@ -128,17 +125,14 @@ class KeySpace:
     # --- Keys -----------------------------------------------------------------------------------------
 
     async def transact(self, transaction: EtcdTransaction) -> tuple[int, EtcdOutcome]:
-        """Runs a transaction. Returns the revision after it."""
-        body = encode_transaction(transaction)
-        if changes_nothing(transaction):
-            answer = await self.query(QueryOp.READ, [], body)
-            if answer is None:  # The key space has nothing that the transaction could read.
-                answer = await self.command(Op.TRANSACT, [], body)
-        else:
-            answer = await self.command(Op.TRANSACT, [], body)
-        revision: int = U64.unpack_from(answer.result)[0]
-        outcome = decode_outcome(transaction, answer.result, U64.size)
-        return revision, outcome
+        """Runs a transaction. Returns the revision after it, and the whole result of each step."""
+
+        async def run(reading: Reading) -> tuple[int, EtcdOutcome]:
+            sent = await self._sender.send(transaction)
+            return sent.revision, await completed(transaction, sent, lambda: reading)
+
+        # Only a transaction that has changed nothing begins again.
+        return await _told(until_whole(self._reading, run))
 
     async def range(self, asked: EtcdRange, *, is_local: bool = False, is_kept: bool = False) -> Found:
         """Reads a range at one revision, in as many queries as it takes.
@@ -166,21 +160,6 @@ class KeySpace:
         while not pages.is_done:
             take((await _told(pages.next())).entries)
 
-    async def completed(self, asked: EtcdRange, page: EtcdPage, revision: int) -> EtcdPage:
-        """The whole of a range whose first page may lack something, as it was at ``revision``."""
-        if page.is_counted and not page.after:
-            return page
-        return (await self.range(asked._replace(revision=asked.revision or revision), is_kept=True)).page
-
-    async def deleted(self, step: EtcdDelete, found: EtcdDeleted, revision: int) -> EtcdDeleted:
-        """What a step has removed at ``revision``, if it was too much to be counted at once."""
-        if found.deleted != MANY:
-            return found
-        if step.flags & EtcdFlag.PREVIOUS:
-            removed = await self.range(EtcdRange(step.key, step.range_end, revision - 1), is_kept=True)
-            return EtcdDeleted(removed.page.total, removed.page.entries)
-        return EtcdDeleted(await _told(self._reading().count(step.key, step.range_end, revision - 1)), ())
-
     # --- For watches ----------------------------------------------------------------------------------
 
     async def state(self) -> State:
@@ -201,9 +180,17 @@ class KeySpace:
 
 
 async def _in_time(call: Callable[[], Awaitable[T]]) -> T:
-    """Makes a call of the cluster. Raises its error, or trio.TooSlowError."""
+    """Makes a call of the cluster, which waits its turn in a crowd. Raises its error, or TooSlowError."""
+    pause_s = PAUSE_S
     with trio.fail_after(REQUEST_S):
-        return await call()
+        while True:
+            try:
+                return await call()
+            except Overloaded as error:
+                if not is_crowd(error) or str(error) in PASSING:
+                    raise
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, PAUSE_S_MAX)
 
 
 async def _told(outcome: Awaitable[T]) -> T:

@@ -1,19 +1,16 @@
-"""etcd's requests about keys as steps of a transaction, and their outcomes as etcd's answers."""
+"""etcd's requests about keys as steps of a transaction, and entries as etcd's answers have them."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from operator import attrgetter
+from collections.abc import Sequence
 from typing import Any, Final
 
 from quorate.primitives.etcd_steps import (
+    LARGE_STEPS_MAX,
     EtcdCheck,
     EtcdDelete,
-    EtcdDeleted,
     EtcdEntry,
     EtcdFlag,
-    EtcdOutcome,
-    EtcdPage,
     EtcdPut,
     EtcdRange,
     EtcdTarget,
@@ -21,18 +18,14 @@ from quorate.primitives.etcd_steps import (
     Refusal,
 )
 from quorate.primitives.limits import INT_MAX
-from quorate.shards.etcd.messages import Fields, Message
+from quorate.shards.etcd.messages import Message
 from quorate.shards.etcd.refusals import refusal
 from quorate.shards.etcd.varints import varint
 
 _LIMIT_MAX: Final = (1 << 32) - 1
-_DESCENDING: Final = 2
+DESCENDING: Final = 2
 _BY_KEY: Final = 0
 _FILTERS: Final = ("min_mod_revision", "max_mod_revision", "min_create_revision", "max_create_revision")
-_SORTED_BY: Final = {
-    1: attrgetter("version"), 2: attrgetter("create_revision"), 3: attrgetter("mod_revision"),
-    4: attrgetter("value"),
-}  # fmt: skip
 _COMPARED: Final = {
     EtcdTarget.VERSION: "version", EtcdTarget.CREATE: "create_revision", EtcdTarget.MOD: "mod_revision",
     EtcdTarget.LEASE: "lease",
@@ -53,6 +46,22 @@ def encode_entry(entry: EtcdEntry) -> bytes:
     if lease:
         parts += (b"\x30", varint(lease))
     return b"".join(parts)
+
+
+def encode_entries(
+    tag: bytes, entries: Sequence[EtcdEntry], bytes_max: int, *, values: bool
+) -> tuple[bytes, int]:
+    """Encodes the first entries as a repeated field, until they have ``bytes_max``. Also returns their
+    number."""
+    parts: list[bytes] = []
+    size = count = 0
+    for entry in entries:
+        data = encode_entry(entry if values or not entry.value else entry._replace(value=b""))
+        parts += (tag, varint(len(data)), data)
+        size, count = size + len(data), count + 1
+        if size >= bytes_max:
+            break
+    return b"".join(parts), count
 
 
 # --- Requests ---------------------------------------------------------------------------------------------
@@ -80,11 +89,11 @@ def is_sorted(request: Message) -> bool:
 
 
 def range_of(request: Message) -> EtcdRange:
-    """The step for a ``RangeRequest``, but for its order: see :func:`arranged`."""
+    """The step for a ``RangeRequest``, but for an order other than that of the keys."""
     flags = request.keys_only * EtcdFlag.KEYS_ONLY | request.count_only * EtcdFlag.COUNT_ONLY
     if request.keys_only and request.sort_target == EtcdTarget.VALUE + 1:
         flags &= ~EtcdFlag.KEYS_ONLY  # Their values are needed for their order.
-    if not is_sorted(request) and request.sort_order == _DESCENDING:
+    if not is_sorted(request) and request.sort_order == DESCENDING:
         flags |= EtcdFlag.REVERSE
     limit = min(max(0, request.limit), _LIMIT_MAX - 1)
     if is_sorted(request):
@@ -111,6 +120,20 @@ def check_of(request: Message) -> EtcdCheck:
     )
 
 
+def count_steps(request: Message, width_max: int, left: int = LARGE_STEPS_MAX) -> int:
+    """Counts the checks and steps of a ``TxnRequest``, before anything is made of them. Returns how many are
+    left of ``left``. Raises Failure if they are too many, or if a list is longer than ``width_max``."""
+    sizes = (len(request.compare), len(request.success), len(request.failure))
+    left -= sum(sizes)
+    if left < 0 or max(sizes) > width_max:
+        raise refusal(Refusal.TOO_MANY_STEPS)
+    for operations in (request.success, request.failure):
+        for operation in operations:
+            if operation.HasField("request_txn"):
+                left = count_steps(operation.request_txn, width_max - max(sizes), left)
+    return left
+
+
 def transaction_of(request: Message) -> EtcdTransaction:
     """The transaction for a ``TxnRequest``. Raises Failure."""
     return EtcdTransaction(
@@ -127,96 +150,3 @@ def _step_of(operation: Message) -> Any:
         if operation.HasField(name):
             return make(getattr(operation, name))
     raise refusal(Refusal.KEY_NOT_FOUND)  # As etcd says about an operation that is none.
-
-
-def changes_nothing(transaction: EtcdTransaction) -> bool:
-    """Whether a transaction only reads, whatever its checks say."""
-    return all(
-        isinstance(step, EtcdRange) or (isinstance(step, EtcdTransaction) and changes_nothing(step))
-        for step in (*transaction.then, *transaction.otherwise)
-    )
-
-
-# --- Answers ----------------------------------------------------------------------------------------------
-
-
-def arranged(
-    request: Message, entries: Sequence[EtcdEntry], *, has_more: bool
-) -> tuple[Sequence[EtcdEntry], bool]:
-    """The entries that answer a ``RangeRequest``, in its order, and whether there are more."""
-    if not is_sorted(request):
-        return entries, has_more
-    by = _SORTED_BY.get(request.sort_target)
-    if by is not None:
-        entries = sorted(entries, key=by, reverse=request.sort_order == _DESCENDING)
-    if request.keys_only:
-        entries = [entry._replace(value=b"") for entry in entries]
-    limit = request.limit
-    return (entries[:limit], True) if 0 < limit < len(entries) else (entries, False)
-
-
-def range_answer(header: bytes, request: Message, page: EtcdPage) -> Fields:
-    """A ``RangeResponse``."""
-    shown, more = arranged(request, page.entries, has_more=bool(page.after))
-    return {"header": header, "kvs": list(map(encode_entry, shown)), "more": more, "count": page.total}
-
-
-def put_answer(header: bytes, previous: EtcdEntry | None) -> Fields:
-    """A ``PutResponse``."""
-    return {"header": header, "prev_kv": None if previous is None else encode_entry(previous)}
-
-
-def delete_answer(header: bytes, deleted: EtcdDeleted) -> Fields:
-    """A ``DeleteRangeResponse``."""
-    previous = list(map(encode_entry, deleted.entries))
-    return {"header": header, "deleted": deleted.deleted, "prev_kvs": previous}
-
-
-class _Revisions:
-    """The revision that each step of a transaction has seen, as etcd tells it: the one before the
-    transaction, until a step changes something."""
-
-    def __init__(self, after: int, outcome: EtcdOutcome) -> None:
-        """``after``: the revision after the transaction."""
-        self.now = after - _changes(outcome)
-        self._after: Final = after
-
-    def header(self, result: Any) -> bytes:
-        """The header of the answer to the next step, which only has a revision."""
-        if _changes(result):
-            self.now = self._after
-        return b"\x18" + varint(self.now)
-
-
-def _changes(result: Any) -> bool:
-    """Whether a step with this result has changed something."""
-    if isinstance(result, EtcdOutcome):
-        return any(map(_changes, result.results))
-    return result.deleted > 0 if isinstance(result, EtcdDeleted) else not isinstance(result, EtcdPage)
-
-
-def transaction_answer(header: bytes, revision: int, request: Message, outcome: EtcdOutcome) -> Fields:
-    """A ``TxnResponse``. ``revision``: the one after the transaction."""
-    return _whole_answer(header, _Revisions(revision, outcome), request, outcome)
-
-
-def _whole_answer(
-    header: bytes, revisions: _Revisions, request: Message, outcome: EtcdOutcome
-) -> Fields:
-    operations: Iterable[Message] = request.success if outcome.held else request.failure
-    answers = [
-        _answer_to(revisions, operation, result)
-        for operation, result in zip(operations, outcome.results, strict=True)
-    ]
-    return {"header": header, "succeeded": outcome.held, "responses": answers}
-
-
-def _answer_to(revisions: _Revisions, operation: Message, result: Any) -> Fields:
-    if isinstance(result, EtcdOutcome):
-        return {"response_txn": _whole_answer(b"", revisions, operation.request_txn, result)}
-    header = revisions.header(result)
-    if isinstance(result, EtcdPage):
-        return {"response_range": range_answer(header, operation.request_range, result)}
-    if isinstance(result, EtcdDeleted):
-        return {"response_delete_range": delete_answer(header, result)}
-    return {"response_put": put_answer(header, result)}

@@ -84,6 +84,8 @@ class Arguments:
             return self._transaction(choose.choice(STEPS))
         if operation.name == "TRANSACT":
             return [], self._etcd_transaction()
+        if operation.name == "TRANSACT_LARGE":
+            return [0], self._etcd_transaction()
         if count is None:
             count = choose.choice(operation.counts)
         args = [self._item(argument) for argument in operation.arguments[:count]]

@@ -21,7 +21,7 @@ from quorate.primitives.etcd_steps import (
 )
 from quorate.shards.etcd.direct import entries_of, read_put, read_range
 from quorate.shards.etcd.messages import Malformed, decode, encode
-from quorate.shards.etcd.translation import put_of, range_answer, range_of
+from quorate.shards.etcd.translation import encode_entries, put_of, range_of
 
 KEYS = some.binary(max_size=200)
 VALUES = some.sampled_from([b"", b"x", bytes(127), bytes(128), bytes(70_000)])
@@ -88,9 +88,9 @@ def test_entries_are_told_alike(entries: list[tuple[bytes, bytes, int, int]]) ->
         page += b"".join((head, struct.pack(">I", len(key)), key, struct.pack(">I", len(value)), value))
     found = decode_page(page)
     assert isinstance(found, EtcdPage)
-    whole = encode("RangeResponse", range_answer(b"", decode("RangeRequest", b""), found))
     kvs = b"".join(entries_of(page, PAGE.size))
-    assert whole.startswith(b"\x0a\x00" + kvs)
+    assert encode_entries(b"\x12", found.entries, 1 << 20, values=True) == (kvs, len(entries))
+    assert [one.key for one in decode("RangeResponse", kvs).kvs] == [entry[0] for entry in entries]
 
 
 @pytest.mark.parametrize("data", [b"\x0a\x05ab", b"\x0a\xff", b"\x18"])

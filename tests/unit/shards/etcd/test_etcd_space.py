@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import pytest
@@ -10,70 +9,26 @@ import trio
 import trio.testing
 
 from quorate.primitives import etcd_counts, etcd_entries, etcd_reading, kv_versions
-from quorate.primitives.etcd import Etcd
 from quorate.primitives.etcd_machine import Op, QueryOp
 from quorate.primitives.etcd_revisions import GRACE_MS, HOLD_MS
-from quorate.primitives.etcd_steps import EtcdFlag, EtcdPut, EtcdRange, Refusal
-from quorate.primitives.host.layout import table_prefix
-from quorate.primitives.records import Answer
+from quorate.primitives.etcd_steps import EtcdFlag, EtcdRange, Refusal
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.space import KeySpace, Member
-from tests.helpers.local_group import Group
-from tests.helpers.local_port import LocalPort
+from tests.helpers.space_port import SpacePort
 
-ALL = b"\0"
 LARGE = b"x" * 100_000
 """A page has two such values."""
 
 
-class Port(LocalPort):
-    """Notes the queries, and lets something happen after each."""
-
-    def __init__(self) -> None:
-        super().__init__(Group(flush_every=3))
-        self.asked: list[int] = []
-        self.meanwhile: Callable[[], Any] | None = None
-        self.other = Etcd(LocalPort(self.group), "")
-        """Another client."""
-        client: Any = self
-        self.space = KeySpace(client, "", Member(1, 1, 1))
-
-    async def query(self, ref: Any, op: int, *args: Any, **options: Any) -> Answer | None:
-        self.asked.append(op)
-        answer = await super().query(ref, op, *args, **options)
-        if self.meanwhile is not None:
-            await self.meanwhile()
-        return answer
-
-    async def fill(self, count: int, value: bytes = b"", prefix: bytes = b"k") -> list[bytes]:
-        keys = [b"%b%05d" % (prefix, number) for number in range(count)]
-        step = 10 if len(value) > 5000 else 125
-        for first in range(0, count, step):
-            await self.other.transact([], [EtcdPut(key, value) for key in keys[first : first + step]])
-        return keys
-
-    async def compact(self) -> None:
-        """Changes a key, and compacts all before."""
-        await self.other.compact(await self.other.put("beat", ""))
-        self.group.settle()
-
-    def versions(self) -> int:
-        """How many former entries are stored."""
-        primitive = self.space.ref.primitive
-        assert primitive is not None
-        prefix = table_prefix(primitive.slot, primitive, 0, kv_versions.VERSIONS)
-        return sum(key.startswith(prefix) for key in self.group.state())
-
-
 @pytest.fixture
-def port() -> Port:
-    return Port()
+def port() -> SpacePort:
+    return SpacePort()
 
 
 # --- Compaction -------------------------------------------------------------------------------------------
 
 
-async def test_a_compaction_refuses_new_reads_at_once_and_frees_rows_after_its_grace(port: Port) -> None:
+async def test_a_compaction_refuses_new_reads_at_once_and_frees_rows_after_its_grace(port: SpacePort) -> None:
     before = EtcdRange(b"a", revision=await port.other.put("a", "1"))
     await port.other.put("a", "2")
     await port.compact()
@@ -92,7 +47,7 @@ async def test_a_compaction_refuses_new_reads_at_once_and_frees_rows_after_its_g
         await port.space.range(before, is_kept=True)
 
 
-async def test_a_read_of_the_present_goes_on_at_its_revision_through_compactions(port: Port) -> None:
+async def test_a_read_of_the_present_goes_on_at_its_revision_through_compactions(port: SpacePort) -> None:
     keys = await port.fill(7, LARGE)
 
     async def meanwhile() -> None:
@@ -105,7 +60,7 @@ async def test_a_read_of_the_present_goes_on_at_its_revision_through_compactions
 
 
 async def test_a_slow_read_holds_its_revision_until_it_ends(
-    port: Port, autojump_clock: trio.testing.MockClock
+    port: SpacePort, autojump_clock: trio.testing.MockClock
 ) -> None:
     keys = await port.fill(20, LARGE)
 
@@ -122,7 +77,7 @@ async def test_a_slow_read_holds_its_revision_until_it_ends(
     assert port.group.applier.next_deadline_ms is None
 
 
-async def test_a_read_of_the_present_that_is_overtaken_begins_again(port: Port) -> None:
+async def test_a_read_of_the_present_that_is_overtaken_begins_again(port: SpacePort) -> None:
     keys = await port.fill(7, LARGE)
 
     async def once() -> None:
@@ -138,7 +93,7 @@ async def test_a_read_of_the_present_that_is_overtaken_begins_again(port: Port) 
         await port.space.range(EtcdRange(b"k", b"l", (await port.other.history()).latest))
 
 
-async def test_a_revision_that_is_gone_cannot_be_held(port: Port) -> None:
+async def test_a_revision_that_is_gone_cannot_be_held(port: SpacePort) -> None:
     first = await port.other.put("a", "1")
     await port.compact()
     port.group.advance(GRACE_MS)
@@ -149,10 +104,11 @@ async def test_a_revision_that_is_gone_cannot_be_held(port: Port) -> None:
 # --- Listings ---------------------------------------------------------------------------------------------
 
 
+@pytest.mark.interpreted
 @pytest.mark.parametrize("nodes", [1, 3])
 @pytest.mark.parametrize("way", ["behind the last key", "from the last key", "backwards"])
 async def test_a_listing_in_pages_counts_each_entry_a_few_times(
-    port: Port, monkeypatch: pytest.MonkeyPatch, nodes: int, way: str
+    port: SpacePort, monkeypatch: pytest.MonkeyPatch, nodes: int, way: str
 ) -> None:
     keys = await port.fill(300)
     monkeypatch.setattr(etcd_counts, "ENTRIES_MIN", 1)
@@ -182,8 +138,9 @@ async def test_a_listing_in_pages_counts_each_entry_a_few_times(
     assert passed < (2 + 2 * nodes) * len(keys)
 
 
+@pytest.mark.interpreted
 async def test_a_limit_that_the_last_matching_entry_reaches_leaves_no_more(
-    port: Port, monkeypatch: pytest.MonkeyPatch
+    port: SpacePort, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(etcd_entries, "PASSED_MAX", 20)
     monkeypatch.setattr(etcd_reading, "PAGE_ENTRIES", 7)
