@@ -21,6 +21,7 @@ from quorate.ops.nodes.own_address import own_address
 from quorate.ops.values import parse_seconds
 from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import QuorateError
+from quorate.primitives.etcd_steps import LARGE_WIDTH_MAX
 from quorate.primitives.ids import SLOTS
 from quorate.router.addresses import ANY_IPV6, numeric_address
 from quorate.router.certificates import Tls
@@ -235,6 +236,8 @@ def etcd_settings(options: Options) -> EtcdSettings:
         raise Failure(f"--etcd-tls-min-version {version}: expected 1.2 or 1.3")
     if options.etcd_compact_after is not None and options.etcd_compact_revisions is not None:
         raise Failure("--etcd-compact-after compacts by age, and --etcd-compact-revisions by number: use one")
+    if (options.etcd_max_txn_ops or 0) > LARGE_WIDTH_MAX:
+        raise Failure(f"--etcd-max-txn-ops {options.etcd_max_txn_ops}: expected {LARGE_WIDTH_MAX} at most")
     return EtcdSettings(
         _at_least_one(options.etcd_max_txn_ops, "etcd-max-txn-ops") or usual.max_txn_ops,
         _seconds(options.etcd_progress_interval, "etcd-progress-interval") or usual.progress_interval_s,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 from zlib import crc32
 
-from quorate.primitives.etcd_steps import EtcdRange, Refusal
+from quorate.primitives.etcd_steps import EtcdEntry, EtcdRange, Refusal
 from quorate.primitives.ids import GroupId, NodeId
 from quorate.router.slots import slot_of_name
 from quorate.shards.etcd.messages import Fields, Message, decode
@@ -103,10 +103,13 @@ class Cluster:
         revision = request.revision or state.revision
         if revision > state.revision:
             raise refusal(Refusal.FUTURE)
-        found = await space.range(EtcdRange(b"\x00", b"\x00", revision))
         value = crc32(revision.to_bytes(8, "big"))
-        for entry in found.page.entries:
-            value = crc32(encode_entry(entry), value)
+
+        def add(entries: tuple[EtcdEntry, ...]) -> None:
+            nonlocal value
+            value = crc32(b"".join(map(encode_entry, entries)), value)
+
+        await space.scan(EtcdRange(b"\x00", b"\x00", revision), add, is_kept=not request.revision)
         return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest}
 
     async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:

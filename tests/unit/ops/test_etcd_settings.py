@@ -42,6 +42,7 @@ def test_a_file_sets_them(tmp_path: Path, version: str) -> None:
     ("given", "said"),
     [
         ({"etcd_max_txn_ops": 0}, "--etcd-max-txn-ops 0: expected"),
+        ({"etcd_max_txn_ops": 4097}, "--etcd-max-txn-ops 4097: expected 4096 at most"),
         ({"etcd_progress_interval": 0}, "--etcd-progress-interval 0: expected"),
         ({"etcd_progress_interval": float("nan")}, "--etcd-progress-interval nan: expected"),
         ({"etcd_compact_after": "soon"}, "--etcd-compact-after: 'soon' is not a duration"),
