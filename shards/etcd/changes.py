@@ -1,6 +1,6 @@
 """What each revision of a key space changed, and its events as clients of etcd get them.
 
-Many watches want the same events, so an event is encoded once for all.
+Watches of the same keys want the same events, so these are encoded once for all.
 """
 
 from __future__ import annotations
@@ -8,12 +8,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorate.primitives.etcd_steps import EtcdEntry
+from quorate.primitives.etcd_reading import removed_range
+from quorate.primitives.etcd_steps import END, HEAD, PUT_PART, REMOVED_PART, EtcdEntry, EtcdRange
+from quorate.primitives.kv_versions import RANGE_REMOVED
+from quorate.primitives.watch import PROGRESS, EventKind, StreamEvent
 from quorate.shards.etcd.translation import encode_entry
 from quorate.shards.etcd.varints import varint
 
+CHANGE_BYTES: Final = 256
+"""The memory of a change, besides its keys and values."""
+PIECE_BYTES: Final = 64 << 10
+"""Changes of so many bytes are encoded at a time, or a single larger one."""
+PUTS: Final = 1
+REMOVALS: Final = 2
+PREVIOUS: Final = 4
+"""A watch wants a sum of these: the events of puts, those of removals, and the entries that they replace."""
 _EVENTS: Final = b"\x5a"
 """The field of a ``WatchResponse`` that has an event."""
+_FRAGMENT: Final = b"\x38\x01"
 
 
 class Change(NamedTuple):
@@ -26,27 +38,92 @@ class Change(NamedTuple):
     """What it was before, if the history still has that."""
 
 
+def size_of(change: Change) -> int:
+    """The memory of a change."""
+    previous = change.previous
+    size = CHANGE_BYTES + len(change.entry.key) + len(change.entry.value)
+    return size if previous is None else size + len(previous.key) + len(previous.value)
+
+
 class Revision:
     """All that one revision changed."""
 
-    __slots__ = ("_events", "changes", "number")
+    __slots__ = ("number", "parts", "size")
 
-    def __init__(self, number: int, changes: tuple[Change, ...]) -> None:
-        self.number: Final = number
-        self.changes: Final = changes
-        self._events: dict[int, bytes] = {}
+    def __init__(self) -> None:
+        self.number = 0
+        self.parts: Final[list[Change | EtcdRange]] = []
+        """In order. A range was removed at once: reading it gives the entries that it had."""
+        self.size = 0
 
-    def event(self, at: int, *, previous: bool) -> bytes:
-        """The event of a change, as a field of a ``WatchResponse``. ``previous``: with the entry before."""
-        number = at << 1 | previous
-        event = self._events.get(number)
-        if event is None:
-            event = self._events[number] = _encode(self.changes[at], previous)
-        return event
+    def add(self, event: StreamEvent) -> bool:
+        """Takes the next event of the key space. Returns whether the revision is complete."""
+        kind = event.kind
+        if kind == PROGRESS:
+            return False
+        self.number = HEAD.unpack_from(event.value)[0]
+        if kind == END:
+            return True
+        if kind == RANGE_REMOVED:
+            self.parts.append(removed_range(event.value))
+            self.size += CHANGE_BYTES + len(event.value)
+            return False
+        previous = _entry(event.key, event.previous) if event.previous else None
+        change = Change(_entry(event.key, event.value), kind != EventKind.PUT and kind != PUT_PART, previous)
+        self.parts.append(change)
+        self.size += size_of(change)
+        return kind != PUT_PART and kind != REMOVED_PART
 
-    def forget_events(self) -> None:
-        """Frees memory: few watches will still want the events."""
-        self._events = {}
+
+def _entry(key: bytes, row: bytes) -> EtcdEntry:
+    mod, created, version, lease = HEAD.unpack_from(row)
+    return EtcdEntry(key, row[HEAD.size :], mod, created, version, lease)
+
+
+class Load:
+    """The memory that the batches of one revision share."""
+
+    __slots__ = ("holders", "size")
+
+    def __init__(self) -> None:
+        self.size = 0
+        self.holders = 0
+        """The streams that have some of it in their backlogs."""
+
+
+class Batch:
+    """What one revision did to one key, or to one range of keys."""
+
+    __slots__ = ("_pieces", "changes", "load", "revision", "size")
+
+    def __init__(self, revision: int, load: Load) -> None:
+        self.revision: Final = revision
+        self.load: Final = load
+        self.changes: Final[list[Change]] = []
+        self.size = 0
+        self._pieces: Final[dict[int, tuple[bytes, int]]] = {}
+
+    def piece(self, at: int, wanted: int) -> tuple[bytes, int]:
+        """Encodes the ``wanted`` events of some changes, from number ``at`` on, as fields of a
+        ``WatchResponse``. Also returns the number of the next change."""
+        place = at << 3 | wanted
+        piece = self._pieces.get(place)
+        if piece is not None:
+            return piece
+        parts: list[bytes] = []
+        size = 0
+        while at < len(self.changes):
+            change = self.changes[at]
+            more = size_of(change)
+            if size and size + more > PIECE_BYTES:
+                break
+            size += more
+            at += 1
+            if wanted & (REMOVALS if change.is_removed else PUTS):
+                parts.append(_encode(change, wanted & PREVIOUS != 0))
+        made = (b"".join(parts), at)
+        self._pieces[place] = made
+        return made
 
 
 def _encode(change: Change, with_previous: bool) -> bytes:
@@ -59,39 +136,9 @@ def _encode(change: Change, with_previous: bool) -> bytes:
     return b"".join((_EVENTS, varint(len(event)), event))
 
 
-class Wanted:
-    """The changes that a watch wants."""
-
-    __slots__ = ("_end", "_key", "_oldest", "_previous", "_puts", "_removals")
-
-    def __init__(
-        self, key: bytes, end: bytes, *, puts: bool, removals: bool, previous: bool, oldest: int
-    ) -> None:
-        """``end`` is that of a range in etcd. ``previous``: events have the entries before, too. Those of
-        ``oldest``, the revision to which the history was compacted, do not, as in etcd."""
-        self._key: Final = key
-        self._end: Final = end
-        self._puts: Final = puts
-        self._removals: Final = removals
-        self._previous: Final = previous
-        self._oldest: Final = oldest
-
-    def events(self, revision: Revision) -> list[bytes]:
-        """The events of the changes that are wanted, see :meth:`Revision.event`."""
-        events: list[bytes] = []
-        previous = self._previous and revision.number > self._oldest
-        for at, change in enumerate(revision.changes):
-            if self._has(change.entry.key) and (self._removals if change.is_removed else self._puts):
-                events.append(revision.event(at, previous=previous))
-        return events
-
-    def _has(self, key: bytes) -> bool:
-        if not self._end:
-            return key == self._key
-        return key >= self._key and (self._end == b"\x00" or key < self._end)
-
-
-def encode_events(header: bytes, watch: int, events: Sequence[bytes]) -> bytes:
+def encode_events(header: bytes, watch: int, pieces: Sequence[bytes], *, is_fragment: bool = False) -> bytes:
     """A ``WatchResponse`` with events for one watch."""
     number = b"\x10" + varint(watch) if watch else b""
-    return b"".join((b"\x0a", varint(len(header)), header, number, *events))
+    return b"".join(
+        (b"\x0a", varint(len(header)), header, number, _FRAGMENT if is_fragment else b"", *pieces)
+    )

@@ -1,265 +1,269 @@
 """The changes of a key space, for all watches of etcd's clients at this node.
 
-One watch of the cluster serves them all. It hands each revision on as a whole, since transactions must not be
-seen in parts. A watch that begins at an earlier revision, or whose client was too slow, first gets what it
-lacks: from the last revisions, which stay in memory, or from the history. """
+One watch of the cluster serves all followers that are up to date: the *live* cursor. A follower that begins
+at an earlier revision, or whose client was too slow, first joins a *replay*. That is a cursor which reads the
+last revisions from memory, and earlier ones from the history. Only a few replays run at a time. The followers
+that come meanwhile share the next one. No cursor ever waits for a client.
+"""
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections import deque
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
-from typing import Final
+from collections import OrderedDict
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final, TypeVar
 
 import trio
 
-from quorate.primitives.errors import QuorateError
-from quorate.primitives.etcd_reading import removed_range
-from quorate.primitives.etcd_steps import END, HEAD, PUT_PART, REMOVED_PART, EtcdEntry, Refusal
-from quorate.primitives.kv_versions import RANGE_REMOVED
-from quorate.primitives.watch import PROGRESS, EventKind, StreamEvent
+from quorate.primitives.errors import Compacted, QuorateError
+from quorate.primitives.etcd_steps import Refusal
+from quorate.router.grpc.status import Status
 from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.changes import Change, Revision
-from quorate.shards.etcd.space import KeySpace
+from quorate.shards.etcd.changes import Revision
+from quorate.shards.etcd.crowd import Crowd
+from quorate.shards.etcd.cursors import Cursor, Follower
+from quorate.shards.etcd.refusals import refusal
+from quorate.shards.etcd.slices import Slices
+from quorate.shards.etcd.space import FIRST, REQUEST_S, KeySpace, State
+from quorate.shards.process.faults import faults
 
-RECENT_CHANGES_MAX: Final = 20_000
 RECENT_BYTES_MAX: Final = 8 << 20
 """What stays in memory: when a node has restarted, many watches come back at once."""
+REPLAYS_MAX: Final = 3
+"""So many replays run from memory, and as many from the history."""
 RETRY_S: Final = 0.2
+PATIENCE_S: Final = 1.0
+"""When the leader has not answered for so long, the feed checks whether there still is one."""
 IDLE_S: Final = 60.0
-"""When nobody has used the feed for so long, it stops. Events cost time at all nodes that get them."""
+"""When nothing has used the feed for so long, it stops. Events cost time at all nodes that get them."""
+
+Result = TypeVar("Result")
 
 
-# --- From events to revisions -------------------------------------------------------------------------------
+async def patiently(read: Callable[[], Awaitable[Result]]) -> Result:
+    """Repeats a read until it succeeds. Raises Failure only if the caller may not read."""
+    while True:
+        try:
+            return await read()
+        except Failure as failure:
+            if failure.code in (Status.PERMISSION_DENIED, Status.UNAUTHENTICATED):
+                raise
+            await _pause(failure)
 
 
-class _Collector:
-    """Puts the events of a watch together to whole revisions."""
-
-    def __init__(self, space: KeySpace) -> None:
-        self._space: Final = space
-        self._changes: list[Change] = []
-
-    async def add(self, event: StreamEvent) -> Revision | None:
-        """Takes the next event. Returns a revision once it is complete."""
-        if event.kind == PROGRESS:
-            return None
-        if event.kind == END:
-            changes, self._changes = self._changes, []
-            return Revision(HEAD.unpack_from(event.value)[0], tuple(changes))
-        if event.kind == RANGE_REMOVED:
-            self._changes += await self._removed(event)
-            return None
-        change = _change(event)
-        if event.kind in (PUT_PART, REMOVED_PART):
-            self._changes.append(change)
-            return None
-        return Revision(change.entry.mod_revision, (change,))
-
-    async def _removed(self, event: StreamEvent) -> list[Change]:
-        """The entries of a range that was removed at once."""
-        number = HEAD.unpack_from(event.value)[0]
-        found = await self._space.range(removed_range(event.value), is_kept=True)
-        return [
-            Change(EtcdEntry(entry.key, b"", number, 0, 0, 0), True, entry) for entry in found.page.entries
-        ]
+async def _pause(error: Exception) -> None:
+    faults.log(f"watches and locks of etcd's clients wait for the cluster: {error}", is_misuse=True)
+    await trio.sleep(RETRY_S)
 
 
-def _change(event: StreamEvent) -> Change:
-    entry = _entry(event.key, event.value)
-    previous = _entry(event.key, event.previous) if event.previous else None
-    return Change(entry, event.kind not in (EventKind.PUT, PUT_PART), previous)
+class _Replays:
+    """The replays of one kind."""
 
+    def __init__(self, slices: Slices) -> None:
+        self._slices: Final = slices
+        self._next = Cursor(slices)
+        self._running: Final[dict[int, Cursor]] = {}
+        """By worker. They outlast a fault of the feed's task."""
+        self._idle: Final = trio.lowlevel.ParkingLot()
 
-def _entry(key: bytes, row: bytes) -> EtcdEntry:
-    mod, created, version, lease = HEAD.unpack_from(row)
-    return EtcdEntry(key, row[HEAD.size :], mod, created, version, lease)
+    def add(self, follower: Follower) -> None:
+        """Adds a follower to the next replay."""
+        cursor = self._next
+        if not cursor.followers or follower.following <= cursor.done:
+            cursor.done = follower.following - 1
+        cursor.add(follower)
+        self._idle.unpark()
 
-
-# --- Who follows --------------------------------------------------------------------------------------------
-
-
-class Follower:
-    """Whoever wants the changes, one revision after the other."""
-
-    def __init__(self, following: int) -> None:
-        self.following = following
-        """The next revision that it lacks."""
-
-    def take(self, revision: Revision) -> bool:
-        """Takes a revision, and then lacks the next one. Returns False if it wants nothing more, or not now:
-        then it asks for the rest by :meth:`Feed.follow`."""
-        raise NotImplementedError
-
-    def interrupted(self) -> None:
-        """Revisions were left out. Whoever still wants them asks by :meth:`Feed.follow`."""
-        raise NotImplementedError
-
-
-class Awaited(Follower):
-    """A change that somebody waits for."""
-
-    def __init__(self, start: bytes, end: bytes, after: int, *, removal: bool = False) -> None:
-        """The first change after the revision ``after`` of a key from ``start`` to before ``end``; empty: of
-        ``start`` alone. ``removal``: the first removal."""
-        super().__init__(after + 1)
-        self._start: Final = start
-        self._end: Final = end or start + b"\x00"
-        self._removal: Final = removal
-        self.has_come: Final = trio.Event()
-        self.revision = 0
-        """The revision of the change; 0 while that is not known."""
-
-    def take(self, revision: Revision) -> bool:
-        self.following = revision.number + 1
-        for entry, is_removed, _ in revision.changes:
-            if self._start <= entry.key < self._end and (is_removed or not self._removal):
-                self.revision = revision.number
-                self.has_come.set()
-                return False
-        return True
-
-    def interrupted(self) -> None:
-        self.has_come.set()
+    async def work(self, worker: int, replay: Callable[[Cursor], Awaitable[None]]) -> None:
+        """Runs one replay after the other."""
+        while True:
+            if worker not in self._running:
+                while not self._next.followers:
+                    await self._idle.park()
+                self._running[worker], self._next = self._next, Cursor(self._slices)
+            await replay(self._running[worker])
+            del self._running[worker]
 
 
 class Feed:
     """The changes of one key space."""
 
-    def __init__(self, space: KeySpace) -> None:
+    def __init__(self, space: KeySpace, crowd: Crowd, has_leader: Callable[[], bool]) -> None:
+        """``space`` has the rights of the node. The feed keeps going while ``crowd`` has members."""
         self.space = space
-        self._followers: Final[dict[Follower, None]] = {}
-        """Those that have everything up to :attr:`revision`."""
-        self.revision = 0
-        """The last revision that was handed on; 0 before the first."""
-        self._recent: Final[deque[Revision]] = deque()
-        self._recent_changes = self._recent_bytes = 0
-        self._has_begun = trio.Event()
-        self._users = 0
-        self._used_s = -IDLE_S
-        self._is_wanted = trio.Event()
+        self.crowd: Final = crowd
+        self.slices: Final = Slices()
+        self.inner_watches = 0
+        """The watches that the feed itself has open at the cluster."""
+        self._has_leader: Final = has_leader
+        self._live: Final = Cursor(self.slices)
+        self._near: Final = _Replays(self.slices)
+        self._far: Final = _Replays(self.slices)
+        self._recent: Final[OrderedDict[int, Revision]] = OrderedDict()
+        self._recent_bytes = 0
+        self._is_going = False
+        self._used_s = 0.0
+        self._joining = 0
+        """The replays whose followers are moving to the live cursor, which waits for them."""
+        self._resting: Final = trio.lowlevel.ParkingLot()
+        """Where the live cursor waits."""
+        self._awaited: Final[dict[trio.Event, int]] = {}
+        """The revision that each caller of :meth:`reached` waits for."""
 
-    @asynccontextmanager
-    async def used(self) -> AsyncIterator[None]:
-        """Keeps the feed going for a block, which begins as soon as it goes."""
-        self._users += 1
-        self._is_wanted.set()
-        try:
-            await self._begun()
-            yield
-        finally:
-            self._users -= 1
-            self._used_s = trio.current_time()
+    # --- For followers --------------------------------------------------------------------------------
 
-    async def _begun(self) -> None:
-        while not self._has_begun.is_set():
-            await self._has_begun.wait()
-
-    async def run(self) -> None:
-        """Follows the key space until cancelled, as long as somebody uses the feed."""
+    async def state(self, space: KeySpace) -> State:
+        """The present state; without a leader, the one that this node has. Waits until it knows one. Raises
+        Failure if the caller, who uses ``space``, may not read."""
+        patience_s = PATIENCE_S
         while True:
-            await self._is_wanted.wait()
-            try:
-                await self._run_once()
-            except QuorateError:
-                pass  # This node was too slow, or somebody has deleted the key space.
-            except Failure as failure:
-                if failure.text in (Refusal.COMPACTED, Refusal.FUTURE):
-                    self._begin_anew()
-            await trio.sleep(RETRY_S)
+            with trio.move_on_after(patience_s):
+                return await patiently(
+                    space.state if self._has_leader() else partial(self.space.state, is_local=True)
+                )
+            patience_s = min(2 * patience_s, REQUEST_S)
 
-    async def _run_once(self) -> None:
-        begin = self.revision or (await self.space.state()).revision
-        async with await self.space.watch(begin) as events:
-            self.revision = begin
-            self._has_begun.set()
-            collector = _Collector(self.space)
-            while self._users or trio.current_time() < self._used_s + IDLE_S:
-                revision = await collector.add(await events.next())
-                if revision is not None and revision.number > self.revision:
-                    self._hand_on(revision)
-            self._is_wanted = trio.Event()
-            self._begin_anew()
+    def begin(self, present: int) -> None:
+        """Starts the feed behind the ``present`` revision, unless it is going."""
+        self._used_s = trio.current_time()
+        if not self._is_going:
+            self._is_going = True
+            self._live.done = self._live.begun = present
+            self._resting.unpark()
 
-    def _begin_anew(self) -> None:
-        """Goes on with the present revision, since the next one is no longer in the history, or nobody wants
-        it."""
-        self.revision = self._recent_changes = self._recent_bytes = 0
-        self._recent.clear()
-        if self._has_begun.is_set():
-            self._has_begun = trio.Event()
-        followers = tuple(self._followers)
-        self._followers.clear()
-        for follower in followers:
-            follower.interrupted()
+    @property
+    def revision(self) -> int:
+        """The last revision that all live followers have."""
+        return self._live.done
 
-    def _hand_on(self, revision: Revision) -> None:
-        self.revision = revision.number
-        self._recent.append(revision)
-        self._recent_changes += len(revision.changes)
-        self._recent_bytes += _size(revision)
-        while self._recent_changes > RECENT_CHANGES_MAX or self._recent_bytes > RECENT_BYTES_MAX:
-            oldest = self._recent.popleft()
-            self._recent_changes -= len(oldest.changes)
-            self._recent_bytes -= _size(oldest)
-        for follower in tuple(self._followers):
-            if revision.number >= follower.following and not follower.take(revision):
-                self._followers.pop(follower, None)
-        revision.forget_events()
+    @property
+    def latest(self) -> int:
+        """The last revision that some live follower may have."""
+        return self._live.begun
+
+    def follow(self, follower: Follower) -> None:
+        """Hands the follower what it lacks, and then each new revision. The feed must have begun."""
+        if follower.following > self._live.begun:
+            self._live.add(follower)
+        else:
+            (self._near if follower.following in self._recent else self._far).add(follower)
 
     def leave(self, follower: Follower) -> None:
-        """Hands it nothing more."""
-        self._followers.pop(follower, None)
+        """Hands the follower nothing more."""
+        if follower.cursor is not None:
+            follower.cursor.remove(follower)
 
-    async def follow(self, follower: Follower) -> bool:
-        """Hands on what the follower lacks, and from then on each new revision. Returns False as soon as it
-        takes no more. Raises Failure if the history no longer has what it lacks."""
-        while True:
-            await self._begun()  # It may have begun anew while the follower caught up.
-            if follower.following > self.revision:
-                break
-            recent = self._recent
-            if not recent or recent[0].number > follower.following:
-                if not await self._catch_up(follower):
-                    return False
-                continue
-            for at in range(bisect_left(recent, follower.following, key=_number), len(recent)):
-                if not follower.take(recent[at]):
-                    return False
-        self._followers[follower] = None
-        return True
+    def is_current(self, follower: Follower) -> bool:
+        """Whether the follower has everything up to :attr:`revision`, and needs everything behind it."""
+        return follower.cursor is self._live and follower.following <= self._live.done + 1
 
-    async def _catch_up(self, follower: Follower) -> bool:
-        """Hands on what the history has, until the rest is in memory."""
-        async with await self.space.watch(follower.following - 1) as events:
-            collector = _Collector(self.space)
-            while follower.following <= self.revision and not (
-                self._recent and self._recent[0].number <= follower.following
-            ):
-                revision = await collector.add(await events.next())
-                if revision is None or revision.number < follower.following:
-                    continue
-                if not follower.take(revision):
-                    return False
-        return True
-
-    async def wait_for(self, change: Awaited) -> None:
-        """Waits for a change. Also returns if it may have come: the caller looks again."""
+    async def reached(self, revision: int) -> None:
+        """Waits until all live followers have a revision."""
+        if self._live.done >= revision:
+            return
+        event = trio.Event()
+        self._awaited[event] = revision
         try:
-            async with self.used():
-                if await self.follow(change):
-                    await change.has_come.wait()
-        except Failure as failure:
-            if failure.text != Refusal.COMPACTED:
-                raise
+            await event.wait()
         finally:
-            self.leave(change)
+            del self._awaited[event]
 
+    # --- The cursors ----------------------------------------------------------------------------------
 
-def _number(revision: Revision) -> int:
-    return revision.number
+    async def run(self) -> None:
+        """Serves the followers until cancelled."""
+        async with trio.open_nursery() as nursery:
+            for replays in (self._near, self._far):
+                for worker in range(REPLAYS_MAX):
+                    nursery.start_soon(replays.work, worker, self._replay)
+            while True:
+                while not self._is_going:
+                    await self._resting.park()
+                while not self._is_idle():
+                    await self._try(self._live, partial(self._read, self._live, self._is_idle))
+                self._is_going = False
+                self._forget_recent(0)
 
+    def _is_idle(self) -> bool:
+        if self.crowd.watches or self.crowd.waiting:
+            self._used_s = trio.current_time()
+        return trio.current_time() >= self._used_s + IDLE_S
 
-def _size(revision: Revision) -> int:
-    return sum([len(change.entry.key) + len(change.entry.value) + 200 for change in revision.changes])
+    async def _replay(self, cursor: Cursor) -> None:
+        """Hands on revisions until the followers can join the live cursor."""
+
+        def needs_no_history() -> bool:
+            return not cursor.followers or cursor.done >= self._live.begun or cursor.done + 1 in self._recent
+
+        while cursor.followers:
+            revision = self._recent.get(cursor.done + 1)
+            if cursor.done >= self._live.begun:
+                await self._join(cursor)
+            elif revision is not None:
+                await self._try(cursor, partial(cursor.hand_on, revision, self.space))
+            else:
+                await self._try(cursor, partial(self._read, cursor, needs_no_history))
+
+    async def _join(self, cursor: Cursor) -> None:
+        self._joining += 1
+        try:
+            for follower in list(cursor.followers):
+                await self.slices.spend()
+                if follower.cursor is cursor:
+                    cursor.remove(follower)
+                    self.follow(follower)
+        finally:
+            self._joining -= 1
+            self._resting.unpark()
+
+    async def _try(self, cursor: Cursor, advance: Callable[[], Awaitable[None]]) -> None:
+        """Advances a cursor. After an error it can go on: from its place, or from the oldest revision."""
+        try:
+            await advance()
+        except (Failure, QuorateError) as error:
+            if not isinstance(error, Compacted) and str(error) not in (Refusal.COMPACTED, Refusal.FUTURE):
+                await _pause(error)
+                return
+            state = await patiently(self.space.state)
+            await cursor.skip(max(state.oldest, cursor.done + 2))
+            if cursor is self._live and state.revision < cursor.done:  # Another key space has the name now.
+                cursor.done = cursor.begun = state.revision
+                self._forget_recent(0)
+
+    async def _read(self, cursor: Cursor, is_over: Callable[[], bool]) -> None:
+        """Hands on the revisions of the history. Raises Failure and QuorateError."""
+        async with await self.space.watch(cursor.done, is_kept=True) as events:
+            self.inner_watches += 1
+            try:
+                while not is_over():
+                    revision = Revision()
+                    while not revision.add(await events.next()):
+                        pass
+                    # The first revision of a key space has no events. A larger gap follows its deletion.
+                    if cursor.done > FIRST and revision.number > cursor.done + 2:
+                        raise refusal(Refusal.COMPACTED)
+                    if revision.number <= cursor.done:
+                        continue
+                    if cursor is self._live:
+                        await self._hand_on(revision)
+                    else:
+                        await cursor.hand_on(revision, self.space)
+            finally:
+                self.inner_watches -= 1
+
+    async def _hand_on(self, revision: Revision) -> None:
+        """Hands a new revision to the live followers, and keeps it for replays."""
+        while self._joining:
+            await self._resting.park()
+        if revision.number not in self._recent:
+            self._recent[revision.number] = revision
+            self._recent_bytes += revision.size
+            self._forget_recent(RECENT_BYTES_MAX)
+        await self._live.hand_on(revision, self.space)
+        for event, awaited in self._awaited.items():
+            if awaited <= revision.number:
+                event.set()
+
+    def _forget_recent(self, bytes_max: int) -> None:
+        while self._recent_bytes > bytes_max:
+            self._recent_bytes -= self._recent.popitem(last=False)[1].size

@@ -14,6 +14,7 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.errors import QuorateError
+from quorate.primitives.ids import PrimitiveId
 from quorate.router.certificates import Credentials
 from quorate.router.client.client import Client, attach
 from quorate.router.client.driver import ClientDriver, Soon
@@ -24,7 +25,9 @@ from quorate.router.network import Poller
 from quorate.shards.access.audit import Audit, Caller, Outcome
 from quorate.shards.etcd import keys, leases
 from quorate.shards.etcd.calls import Failure, Peer
+from quorate.shards.etcd.candidates import Lines
 from quorate.shards.etcd.cluster import VERSION, Cluster
+from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.etcd.feed import Feed
 from quorate.shards.etcd.link import Direct, Link
@@ -45,7 +48,7 @@ from quorate.shards.etcd.renewals import Renewals
 from quorate.shards.etcd.rights import Rights
 from quorate.shards.etcd.space import REQUEST_S, KeySpace, Member
 from quorate.shards.etcd.unserved import UNSERVED, Unserved
-from quorate.shards.etcd.watches import WatchStream, serve_watches
+from quorate.shards.etcd.watches import serve_watches
 from quorate.shards.monitoring.measured import MeasuredNode
 from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.process.config import EtcdSettings
@@ -74,15 +77,15 @@ class _Session:
     """What one caller uses of the key space."""
 
     def __init__(
-        self, space: KeySpace, feed: Feed, random: Random, driver: ClientDriver, direct: DirectCalls
+        self, space: KeySpace, lines: Lines, random: Random, driver: ClientDriver, direct: DirectCalls
     ) -> None:
         self.space: Final = space
         self.driver: Final = driver
         """That of the caller's client."""
         self.direct: Final = direct
-        self.feed: Final = feed
+        self.feed: Final = lines.feed
         self.random: Final = random
-        self.queues: Final = Queues(space, feed, random)
+        self.queues: Final = Queues(space, lines, random)
         self.renewals: Final = Renewals()
         self.uses = 0
         """Calls under way."""
@@ -120,13 +123,14 @@ class Gateway:
         self._sessions: Final[dict[Caller, _Session]] = {}
         self._opening: Final[dict[Caller, trio.Event]] = {}
         self._nursery: trio.Nursery | None = None
+        self._crowd: Final = Crowd(namespace, lambda: node.cluster.settings)
         self._feed: Feed | None = None
+        self._lines: Lines | None = None
         self._own: KeySpace | None = None
         """The key space, with the rights of the node itself."""
         self._ready: Final = trio.Event()
         self._lack = ""
         """Why the cluster refuses to create the key space."""
-        self._watching: Final[set[WatchStream]] = set()
         self.strangers = 0
         """How many calls were refused because their clients did not show who they are."""
         refusals = {one.path: partial(_refuse, one) for one in UNSERVED}
@@ -153,7 +157,8 @@ class Gateway:
             await self._create(self._space(client))
             self._own = self._space(client)  # By now the node knows its cluster's id.
             if self._feed is None:
-                self._feed = Feed(self._own)
+                self._feed = Feed(self._own, self._crowd, self._cluster.has_leader)
+                self._lines = Lines(self._feed)
             self._feed.space = self._own
             self._ready.set()
             await self._feed.run()
@@ -192,7 +197,14 @@ class Gateway:
     @property
     def watches(self) -> int:
         """Open watches."""
-        return sum(stream.watches for stream in self._watching)
+        return self._crowd.watches
+
+    def quota_use(self) -> tuple[PrimitiveId, int, int] | None:
+        """The key space, with the watches and the waiting calls that the engine does not count."""
+        feed, crowd = self._feed, self._crowd
+        if feed is None or feed.space.ref.primitive is None:
+            return None
+        return feed.space.ref.primitive, crowd.watches - feed.inner_watches, crowd.waiting
 
     # --- Callers --------------------------------------------------------------------------------------
 
@@ -283,8 +295,8 @@ class Gateway:
             with Contained(name):
                 async with attach([self._address], partial(self._dial, caller), name=name) as client:
                     client.driver.soon = self._soon
-                    if self._feed is not None:
-                        session = self._begun(client, self._feed)
+                    if self._lines is not None:
+                        session = self._begun(client, self._lines)
                         await self._offer(caller, session, opened)
         finally:
             if self._opening.get(caller) is opened:
@@ -313,13 +325,13 @@ class Gateway:
             client.driver.soon = self._soon
             yield self._space(client)
 
-    def _begun(self, client: Client, feed: Feed) -> _Session:
+    def _begun(self, client: Client, lines: Lines) -> _Session:
         space, driver = self._space(client), client.driver
-        space.keeper = feed.space
+        space.keeper = lines.feed.space
         direct = DirectCalls(
             driver, space.ref, space.header_parts, self._soon, failure_of, self.port.begin
         )
-        return _Session(space, feed, self._random, driver, direct)
+        return _Session(space, lines, self._random, driver, direct)
 
     # --- Direct calls ---------------------------------------------------------------------------------
 
@@ -410,7 +422,7 @@ class Gateway:
 
     async def _watch(self, exchange: Exchange) -> None:
         async with self._stream(exchange) as session:
-            await serve_watches(exchange, session.space, session.feed, self._watching)
+            await serve_watches(exchange, session.space, session.feed, self._settings.progress_interval_s)
 
     async def _keep_alive(self, exchange: Exchange) -> None:
         async with self._stream(exchange) as session:

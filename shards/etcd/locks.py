@@ -6,6 +6,9 @@ first has the lock; the others wait until all keys before theirs are gone. """
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
 from random import Random
 from typing import Final
 
@@ -20,13 +23,13 @@ from quorate.primitives.etcd_steps import (
     EtcdRelation,
     EtcdTarget,
     EtcdTransaction,
-    Refusal,
 )
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd import leases
 from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.feed import Awaited, Feed
-from quorate.shards.etcd.messages import CLASSES, Fields, Message, decode, encode
+from quorate.shards.etcd.candidates import Lines, Observer, below, created_at
+from quorate.shards.etcd.feed import patiently
+from quorate.shards.etcd.messages import CLASSES, Fields, Message, decode
 from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.translation import encode_entry
@@ -44,17 +47,12 @@ def _created_at(key: bytes, revision: int) -> EtcdCheck:
     return EtcdCheck(key, EtcdTarget.CREATE, EtcdRelation.EQUAL, revision)
 
 
-def _below(name: bytes) -> tuple[bytes, bytes]:
-    """The range of the keys below a name."""
-    return name + b"/", name + b"0"  # which follows the slash
-
-
 class Queues:
     """The callers that wait for locks and leaderships of one key space, each with its own key."""
 
-    def __init__(self, space: KeySpace, feed: Feed, random: Random) -> None:
+    def __init__(self, space: KeySpace, lines: Lines, random: Random) -> None:
         self._space: Final = space
-        self._feed: Final = feed
+        self._lines: Final = lines
         self._random: Final = random
 
     async def _enter(self, name: bytes, lease: int, value: bytes) -> tuple[bytes, int, int, EtcdEntry | None]:
@@ -72,20 +70,14 @@ class Queues:
         entry: EtcdEntry = outcome.results[0].entries[0]
         return key, entry.create_revision, lease, entry
 
-    async def _wait_for_turn(self, name: bytes, key: bytes, created: int) -> int:
-        """Waits until no key below the name is older. Returns the revision at which that was seen. If the
-        caller is cancelled, its key goes."""
-        start, end = _below(name)
+    @asynccontextmanager
+    async def _withdrawing(self, key: bytes, created: int) -> AsyncIterator[None]:
+        """Removes the caller's key if the block fails or is cancelled."""
         try:
-            while True:
-                found = await self._space.range(EtcdRange(start, end, max_create=created - 1))
-                if not found.page.entries:
-                    return found.revision
-                last = max(found.page.entries, key=_created)
-                await self._feed.wait_for(Awaited(last.key, b"", found.revision, removal=True))
+            yield
         except (trio.Cancelled, Failure):
             with trio.CancelScope(shield=True, deadline=trio.current_time() + WITHDRAW_S):
-                await self._leave(key, created)
+                await patiently(partial(self._leave, key, created))
             raise
 
     async def _leave(self, key: bytes, created: int) -> int:
@@ -99,9 +91,10 @@ class Queues:
     async def lock(self, request: Message) -> Fields:
         """``Lock``"""
         key, created, _, _ = await self._enter(request.name, request.lease, b"")
-        await self._wait_for_turn(request.name, key, created)
-        found = await self._space.range(EtcdRange(key))
-        if not found.page.entries:
+        async with self._withdrawing(key, created):
+            await self._lines.wait(self._space, request.name, created)
+            found = await patiently(partial(self._space.range, EtcdRange(key)))
+        if [entry.create_revision for entry in found.page.entries] != [created]:
             raise Failure(Status.UNKNOWN, EXPIRED)  # The lease has ended while the caller waited.
         return {"header": self._space.header(found.revision), "key": key}
 
@@ -118,7 +111,8 @@ class Queues:
         key, created, lease, former = await self._enter(name, request.lease, value)
         if former is not None and former.value != value:
             await self._proclaim(key, created, lease, value)
-        revision = await self._wait_for_turn(name, key, created)
+        async with self._withdrawing(key, created):
+            revision = await self._lines.wait(self._space, name, created)
         leader = {"name": name, "key": key, "rev": created, "lease": lease}
         return {"header": self._space.header(revision), "leader": leader}
 
@@ -141,41 +135,18 @@ class Queues:
         leader = _leader_key(request)
         return {"header": self._space.header(await self._leave(leader.key, leader.rev))}
 
-    async def _leader(self, name: bytes, revision: int = 0) -> tuple[int, EtcdEntry | None]:
-        """Reads the leader at a revision, or now if that is 0 or compacted. Returns the revision, too."""
-        try:
-            found = await self._space.range(EtcdRange(*_below(name), revision))
-        except Failure as failure:
-            if not revision or failure.text != Refusal.COMPACTED:
-                raise
-            return await self._leader(name)
-        return revision or found.revision, min(found.page.entries, key=_created, default=None)
-
     async def leader(self, request: Message) -> Fields:
         """``Leader``"""
-        revision, entry = await self._leader(request.name)
-        if entry is None:
+        found = await self._space.range(EtcdRange(*below(request.name)))
+        if not found.page.entries:
             raise Failure(Status.UNKNOWN, NO_LEADER)
-        return {"header": self._space.header(revision), "kv": encode_entry(entry)}
+        entry = min(found.page.entries, key=created_at)
+        return {"header": self._space.header(found.revision), "kv": encode_entry(entry)}
 
     async def observe(self, exchange: Exchange) -> None:
-        """``Observe``: sends the leader, and each later one, or what it proclaims."""
-        data = await exchange.receive()
-        name: bytes = decode("LeaderRequest", data or b"").name
-        last = revision = 0
-        while True:
-            revision, entry = await self._leader(name, revision)
-            if entry is not None and entry.mod_revision != last:
-                last = entry.mod_revision
-                answer = {"header": self._space.header(revision), "kv": encode_entry(entry)}
-                exchange.send(encode("LeaderResponse", answer))
-            change = Awaited(*_below(name), revision)
-            await self._feed.wait_for(change)
-            revision = change.revision  # A read of the present would skip values.
-
-
-def _created(entry: EtcdEntry) -> int:
-    return entry.create_revision
+        """``Observe``"""
+        name: bytes = decode("LeaderRequest", await exchange.receive() or b"").name
+        await Observer(name, self._lines.feed, exchange).run(self._space)
 
 
 def _leader_key(request: Message) -> Message:

@@ -162,9 +162,9 @@ class KeySpace:
 
     # --- For watches ----------------------------------------------------------------------------------
 
-    async def state(self) -> State:
-        """The present state."""
-        answer = await self.query(QueryOp.STATE, [])
+    async def state(self, *, is_local: bool = False) -> State:
+        """The present state. ``is_local``: the one that this node has, which needs no leader."""
+        answer = await self.query(QueryOp.STATE, [], is_local=is_local)
         if answer is None:
             return State(FIRST, 0)
         return State(*(number for (number,) in U64.iter_unpack(answer.result)))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 import trio
@@ -19,15 +19,19 @@ from quorate.shards.system.quotas import Kind
 FRESH_S: Final = 0.2
 """Counts of waiting calls and watches serve all questions that come within this time."""
 
+GatewayUse = Callable[[], tuple[PrimitiveId, int, int] | None]
+"""Returns the key space of a port for etcd, with the watches and the waiting calls of its clients."""
+
 
 class NamespaceUse:
     """Answers these questions."""
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates,
-        watched: Callable[[], Iterable[PrimitiveId]],
+        watched: Callable[[], Iterable[PrimitiveId]], gateways: Sequence[GatewayUse] = (),
     ) -> None:  # fmt: skip
         """``watched`` returns the primitive of each watch that this node serves."""
+        self._gateways: Final = gateways
         self._groups: Final = groups
         self._watched: Final = watched
         self.stored: Final = StoredBytes(cluster, groups, store)
@@ -42,6 +46,9 @@ class NamespaceUse:
         if now >= self._counted_s + FRESH_S:
             self._counted_s = now
             self._waiting, self._watches = _waiting(self._groups), Counter(self._watched())
+            for key_space, watches, waiting in filter(None, (use() for use in self._gateways)):
+                self._watches[key_space] += watches
+                self._waiting[key_space] += waiting
         ids = [
             PrimitiveId(SlotId(slot), Revision(revision))
             for slot, revision, _ in PRIMITIVE.iter_unpack(primitives)

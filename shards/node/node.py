@@ -276,6 +276,7 @@ async def _run(
                         nursery.start_soon(
                             keep_running, "counting for quotas", count_quotas, running.address,
                             running.connect, running.cluster, engine, itself, opened.store,
+                            [gateway.quota_use for gateway in gateways],
                         )  # fmt: skip
                         nursery.start_soon(
                             keep_running, "watching for expired tokens", tell_expired, running.cluster

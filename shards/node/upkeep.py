@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import trio
 
@@ -25,6 +25,9 @@ from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.process.logs import log
 from quorate.shards.store.space import DiskSpace
 from quorate.shards.system.quotas import quotas
+
+if TYPE_CHECKING:
+    from quorate.shards.node.namespace_use import GatewayUse
 
 CERTIFICATES_S: Final = 1.0
 """How often the files of certificates are looked at."""
@@ -74,7 +77,7 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
 
 async def count_quotas(
     address: str, connect: Callable[[], ByteLink], cluster: ClusterAccess, engine: Engine,
-    itself: SelfDescription, store: Store,
+    itself: SelfDescription, store: Store, gateways: Sequence[GatewayUse] = (),
 ) -> None:  # fmt: skip
     """Counts what namespaces use once any has a quota. Until then it does not load what that needs."""
     while True:
@@ -91,7 +94,7 @@ async def count_quotas(
             raise ConnectionRefusedError("this node asks the others")
         return connect()
 
-    use = NamespaceUse(engine.known, engine.groups, store, engine.watches.primitives)
+    use = NamespaceUse(engine.known, engine.groups, store, engine.watches.primitives, gateways)
     itself.count_with(use.of)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(use.stored.run)

@@ -1,0 +1,78 @@
+"""Counts what etcd's clients keep open at one address of a node, and refuses more than its limits permit."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, Final
+
+from quorate.shards.etcd.refusals import NO_SPACE, TOO_MANY_REQUESTS, refusal
+from quorate.shards.system import quotas
+from quorate.shards.system.quotas import Kind
+
+WATCHES_MAX: Final = 500_000
+"""Watches, and observers of elections."""
+WAITING_MAX: Final = 100_000
+"""Calls that wait for a lock or a leadership."""
+KEY_BYTES: Final = 1024
+"""For these limits, a watch or a call counts once more for each so many bytes of its keys."""
+
+
+class Crowd:
+    """The watches and the waiting calls."""
+
+    def __init__(self, namespace: str, settings: Callable[[], Mapping[str, Any]]) -> None:
+        """``settings`` returns those of the cluster, which have its quotas."""
+        self._namespace: Final = namespace
+        self._settings: Final = settings
+        self._seen: Mapping[str, Any] | None = None
+        self._reached: list[str] = []
+        """The kinds of quotas that the namespace has reached, by the settings ``_seen``."""
+        self.watches = self.waiting = 0
+        self._watches_weight = self._waiting_weight = 0
+        self.backlog_bytes = 0
+        """The changes that wait for slow clients."""
+
+    def add_watch(self, key_bytes: int, *, is_resumed: bool = False) -> None:
+        """Counts a watch. Raises Failure. A quota refuses no watch that a client may be resuming."""
+        weight = _weight(key_bytes)
+        if self._watches_weight + weight > WATCHES_MAX:
+            raise refusal(TOO_MANY_REQUESTS)
+        if not is_resumed:
+            self._check_quota(Kind.WATCHES)
+        self.watches += 1
+        self._watches_weight += weight
+
+    def remove_watch(self, key_bytes: int) -> None:
+        """Counts a watch no more."""
+        self.watches -= 1
+        self._watches_weight -= _weight(key_bytes)
+
+    @contextmanager
+    def waiter(self, key_bytes: int) -> Iterator[None]:
+        """Counts a waiting call for a block. Raises Failure."""
+        weight = _weight(key_bytes)
+        if self._waiting_weight + weight > WAITING_MAX:
+            raise refusal(TOO_MANY_REQUESTS)
+        self._check_quota(Kind.WAITING)
+        self.waiting += 1
+        self._waiting_weight += weight
+        try:
+            yield
+        finally:
+            self.waiting -= 1
+            self._waiting_weight -= weight
+
+    def _check_quota(self, kind: str) -> None:
+        settings, namespace = self._settings(), self._namespace
+        if settings is not self._seen:
+            self._seen = settings
+            limits = quotas.quotas(settings).get(namespace, {})
+            used = quotas.reached(settings).get(namespace, {})
+            self._reached = [one for one in used if quotas.refusal(namespace, limits, used, (one,))]
+        if kind in self._reached:
+            raise refusal(NO_SPACE)
+
+
+def _weight(key_bytes: int) -> int:
+    return 1 + key_bytes // KEY_BYTES
