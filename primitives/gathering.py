@@ -31,6 +31,9 @@ class GatheredStep(Protocol):
     def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
         """Makes a call that is no part of the transaction."""
 
+    def needs_more(self) -> None:
+        """Notes that the method's first query will be followed by others."""
+
     def refusal(self, reason: str) -> Exception:
         """The error for a method that cannot be a step."""
 
@@ -68,6 +71,14 @@ def check_whole(port: GatheringPort, fitting: int, total: int) -> None:
     ``fitting`` of its items."""
     if fitting < total and port.gathering.step is not None:
         raise TooLarge(f"one step of a transaction has room for {fitting} of these {total} items: split it")
+
+
+def in_several_queries(port: GatheringPort) -> None:
+    """If the calling method is a step of a transaction, that raises TooLarge unless no later step changes the
+    same primitive."""
+    step = port.gathering.step
+    if step is not None:
+        step.needs_more()
 
 
 def beforehand(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:

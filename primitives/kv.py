@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import suppress
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple, TypeVar
 
 from quorate.primitives.codec import Key, Value, encode_key, encode_value, equals, has_order, read_key
-from quorate.primitives.errors import Code
+from quorate.primitives.errors import Code, Compacted
 from quorate.primitives.gathering import beforehand
 from quorate.primitives.handle import (
     LINEARIZABLE,
@@ -20,6 +21,7 @@ from quorate.primitives.kv_lease import KvLease as KvLease
 from quorate.primitives.kv_lease import Lasting, Numbered
 from quorate.primitives.kv_lease import LeaseInfo as LeaseInfo
 from quorate.primitives.kv_machine import KvMachine, Op, QueryOp
+from quorate.primitives.kv_moments import completed
 from quorate.primitives.kv_steps import AnyStep as AnyStep
 from quorate.primitives.kv_steps import Check as Check
 from quorate.primitives.kv_steps import Get as Get
@@ -28,7 +30,7 @@ from quorate.primitives.kv_steps import KvPage as KvPage
 from quorate.primitives.kv_steps import Put as Put
 from quorate.primitives.kv_steps import Remove as Remove
 from quorate.primitives.kv_steps import TransactionResult as TransactionResult
-from quorate.primitives.kv_steps import decode, encode, entry_of, stored_value, value_of
+from quorate.primitives.kv_steps import decode_result, encode, entry_of, stored_value, value_of
 from quorate.primitives.kv_watch import EVENTS, Changes
 from quorate.primitives.kv_watch import KeyRange as KeyRange
 from quorate.primitives.many import Walk
@@ -40,6 +42,7 @@ from quorate.primitives.watch import BUFFER_BYTES
 from quorate.primitives.watching import Watch, WatchedHandle
 
 T = TypeVar("T")
+_ATTEMPTS_MAX: Final = 5
 
 
 class KvHistory(NamedTuple):
@@ -188,7 +191,9 @@ class Kv(WatchedHandle):
             raise TypeError(f"a step is a quorate.Put, Remove or Get, not {type(wrong).__name__}")
         args, body = encode([(check, await self._expected(check)) for check in checks], first, last)
         answer = await self._port.command(self._ref, Op.TRANSACT, args, body)
-        return decode(answer.result, answer.revision, first, last)
+        held, results = await completed(self._port, self._ref, args, body, answer)
+        decoded = map(decode_result, first if held else last, results)
+        return TransactionResult(held, answer.revision, tuple(decoded))
 
     async def _expected(self, check: Check) -> bytes:
         """Returns the encoded value that a check expects, if any; or the stored bytes, if they differ from it
@@ -266,7 +271,13 @@ class Kv(WatchedHandle):
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``."""
         bounds, at = Bounds.chosen(start, end, prefix), _revision(revision)
-        begin, total = bounds.start, 0
+        for _ in range(0 if at else _ATTEMPTS_MAX - 1):
+            with suppress(Compacted):  # A compaction has overtaken a count of the present: it begins again.
+                return await self._count(bounds, revision, read)
+        return await self._count(bounds, revision, read)
+
+    async def _count(self, bounds: Bounds, revision: int | None, read: ReadLevel | None) -> int:
+        begin, at, total = bounds.start, revision or 0, 0
         while True:
             answer = await self._port.query(
                 self._ref, QueryOp.SIZE, [begin, bounds.end, at], read=read or self._read

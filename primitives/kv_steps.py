@@ -59,7 +59,8 @@ class KvPage:
     items: tuple[tuple[Key, KvEntry], ...]
     """Keys with their entries, in order."""
     more: bool
-    """Whether the range has more entries: the limit was reached, or 256 KiB."""
+    """Whether the range has more entries: the limit was reached. Or a compaction came before the client had
+    read all beyond the first 256 KiB."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,21 +207,19 @@ def _encode_step(step: AnyStep) -> Encoded:
     return kind, bounds.start, bounds.end or BEYOND, number, b""
 
 
-def decode(
-    result: bytes, revision: int, then: Sequence[AnyStep], otherwise: Sequence[AnyStep]
-) -> TransactionResult:
-    """Decodes the answer to a transaction."""
-    held = result[:1] == b"\x01"
-    results: list[Any] = []
+def results_of(result: bytes) -> tuple[bool, list[bytes]]:
+    """Splits the answer to a transaction: whether the checks held, and the result of each step that ran."""
+    results: list[bytes] = []
     at = 1
-    for step in then if held else otherwise:
+    while at < len(result):
         end = at + U32.size + U32.unpack_from(result, at)[0]
-        results.append(_decode_result(step, result[at + U32.size : end]))
+        results.append(result[at + U32.size : end])
         at = end
-    return TransactionResult(held, revision, tuple(results))
+    return result[:1] == b"\x01", results
 
 
-def _decode_result(step: AnyStep, data: bytes) -> Any:
+def decode_result(step: AnyStep, data: bytes) -> Any:
+    """Decodes the result of a step."""
     if isinstance(step, Put):
         return None
     if isinstance(step, Remove):

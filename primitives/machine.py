@@ -332,6 +332,11 @@ class Machine:
         """Answers a query."""
         raise NotImplementedError
 
+    def query_whole(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers a query of a transaction whose later calls change this primitive, so that the client cannot
+        ask for a second page. It may stop beyond ``REQUEST_BYTES_MAX``, which undoes the transaction."""
+        return self.query(view, op, args, body)
+
     def code_in_transaction(self, op: int, result: bytes) -> int:
         """The code of a command that has answered OK with ``result``, if it is a step of a transaction.
         CONDITION: the result says that its condition does not hold. TOO_LARGE: the result says that the

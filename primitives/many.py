@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import Unavailable
-from quorate.primitives.gathering import check_whole
+from quorate.primitives.gathering import check_whole, in_several_queries
 from quorate.primitives.handle import ClientPort, ReadLevel, together
 from quorate.primitives.items import Turns
 from quorate.primitives.limits import ARGUMENT_BYTES_MAX, PAGE_ROWS_MAX, VALUE_BYTES_MAX
@@ -226,6 +226,8 @@ async def fetch_many(
         while start < len(positions):
             page = positions[start : start + PAGE_ROWS_MAX]
             args = [keys[at] for at in page[: head(keys[at] for at in page)]]
+            if not start and len(args) < len(positions):
+                in_several_queries(port)
             answer = await port.query(ref, op, args, partition=partition, read=read)
             if answer is None:
                 return

@@ -26,6 +26,7 @@ from quorate.primitives.limits import (
     INT_MIN,
     PAGE_BYTES_MAX,
     PAGE_ROWS_MAX,
+    REQUEST_BYTES_MAX,
     TTL_MS_MAX,
     VALUE_BYTES_MAX,
 )
@@ -51,7 +52,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page, encode_series
+from quorate.primitives.pages import asks_page, decode_series, encode_page, encode_series
 from quorate.primitives.records import U64
 
 
@@ -406,6 +407,15 @@ class MapMachine(Machine):
         found = (find(view, place(meta, key)) for key in args)
         contents = (None if row is None else shown(view, row) for row in found)
         return Code.OK, encode_series(contents, PAGE_BYTES_MAX)
+
+    def query_whole(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """GET_MANY answers for all its keys."""
+        code, whole = self.query(view, op, args, body)
+        done = len(decode_series(whole)) if op == QueryOp.GET_MANY and code == Code.OK else len(args)
+        while done < len(args) and len(whole) <= REQUEST_BYTES_MAX:
+            series = self.query(view, op, args[done:], body)[1]
+            whole, done = whole + series, done + len(decode_series(series))
+        return code, whole
 
     def _page(self, view: View, incarnation: bytes, args: list[Any]) -> Result:
         if not asks_page(args):

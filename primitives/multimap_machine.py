@@ -34,6 +34,7 @@ from quorate.primitives.limits import (
     ENCODED_KEY_BYTES_MAX,
     PAGE_BYTES_MAX,
     PAGE_ROWS_MAX,
+    REQUEST_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
 from quorate.primitives.machine import OK, Context, Machine, Result, View
@@ -51,7 +52,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import asks_page, decode_page, encode_page
 from quorate.primitives.records import U32, U64
 from quorate.primitives.watch import EventKind
 
@@ -411,6 +412,17 @@ class MultimapMachine(Machine):
         if not within(args[2], 1, PAGE_ROWS_MAX):
             return BAD_ARGS
         return Code.OK, encode_page(self._values(view, key, args[1]), args[2], PAGE_BYTES_MAX)
+
+    def query_whole(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """VALUES answers with all values."""
+        code, page = self.query(view, op, args, body)
+        if op != QueryOp.VALUES or code != Code.OK:
+            return code, page
+        rows = page[1:]
+        while page[0] and len(rows) <= REQUEST_BYTES_MAX:
+            page = self.query(view, op, [args[0], decode_page(page)[0][-1][0], PAGE_ROWS_MAX], body)[1]
+            rows += page[1:]
+        return code, page[:1] + rows
 
     def _values(self, view: View, key: _Key, after: bytes) -> Iterator[tuple[bytes, bytes]]:
         start = max(key.first, int(U64.unpack(after)[0]) + 1) if after else key.first

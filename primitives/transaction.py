@@ -16,6 +16,7 @@ from quorate.primitives.errors import (
     TooLarge,
     Unavailable,
 )
+from quorate.primitives.etcd_machine import EtcdMachine
 from quorate.primitives.gathering import Gathering
 from quorate.primitives.handle import ClientPort, Taking
 from quorate.primitives.host.requests import OPERATIONS
@@ -31,6 +32,7 @@ from quorate.primitives.transaction_records import (
     PartKind,
     decode_outcomes,
     encode_parts,
+    is_changed_by,
     obstacle,
 )
 
@@ -61,8 +63,8 @@ class _Pause:
 class _Running(Taking):
     """A step whose method has begun. Implements ``gathering.GatheredStep``."""
 
-    __slots__ = ("_coroutine", "_failure", "_index", "_port", "_step", "asked", "error", "part", "ref",
-                 "result")  # fmt: skip
+    __slots__ = ("_coroutine", "_failure", "_index", "_port", "_step", "asked", "error", "has_more",
+                 "is_overtaken", "part", "ref", "result")  # fmt: skip
 
     def __init__(self, port: ClientPort, index: int, step: Step[Any]) -> None:
         self._port: Final = port
@@ -85,6 +87,10 @@ class _Running(Taking):
         """What the method waits for; None before it has begun, and when it has ended."""
         self.part: Part | None = None
         """Its call in the transaction."""
+        self.has_more = False
+        """Whether it has said that its query will be followed by others."""
+        self.is_overtaken = False
+        """Whether it is a read of a primitive that a later step changes."""
         self.result: Any = None
         self.error: Exception | None = None
 
@@ -99,6 +105,9 @@ class _Running(Taking):
 
     def query(self, ref: Reference, op: int, args: list[Any], body: bytes) -> Awaitable[Any]:
         if self.part is not None:  # The answer was too long for one page.
+            # An etcd key space reads the rest at the revision of the step.
+            if self.is_overtaken and self._failure is None and ref.type != EtcdMachine.TYPE:
+                raise self.too_large()
             return self.outside(lambda: self._port.query(ref, op, args, body))
         return self._join(op, PartKind.QUERY, args, body)
 
@@ -106,6 +115,16 @@ class _Running(Taking):
         if self._failure is not None:
             raise self._failure
         return _Pause(_Outside(call))
+
+    def needs_more(self) -> None:
+        self.has_more = True
+
+    def too_large(self) -> TooLarge:
+        """The error for a read whose later pages would show what later steps have changed."""
+        return TooLarge(
+            f"{self._step} reads more than one page, and a later step changes what it reads: read less in "
+            "each step"
+        )
 
     def refusal(self, reason: str) -> Exception:
         return ValueError(f"{self._step} cannot be a step of a transaction: {reason}")
@@ -277,4 +296,8 @@ def _parts(asking: list[_Running], created: list[int]) -> list[Part]:
         if reason:
             raise running.refusal(reason)
         parts.append(part)
+    for at, (running, part) in enumerate(zip(asking, parts, strict=True)):
+        running.is_overtaken = part.kind == PartKind.QUERY and is_changed_by(part, parts[at + 1 :])
+        if running.is_overtaken and running.has_more:
+            raise running.too_large()
     return parts

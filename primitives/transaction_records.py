@@ -137,6 +137,11 @@ def operation_of(described: Operations, part: Part) -> Operation | None:
     return (described.queries if part.kind == PartKind.QUERY else described.commands).get(part.op)
 
 
+def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
+    """Whether one of the other calls may change the primitive of this one."""
+    return any(other.created == part.created and other.kind != PartKind.QUERY for other in others)
+
+
 def obstacle(described: Operations, part: Part, earlier: Sequence[Part]) -> str:
     """Why a call cannot follow ``earlier`` ones in a transaction; empty if it can. ``described`` is its
     type."""

@@ -13,6 +13,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import FAILED_TEXT, Execution
 from quorate.primitives.host.instances import Instance, Instances
+from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.limits import REQUEST_BYTES_MAX
@@ -26,6 +27,7 @@ from quorate.primitives.transaction_records import (
     decode_outcomes,
     decode_parts,
     encode_outcome,
+    is_changed_by,
     obstacle,
     operation_of,
 )
@@ -58,7 +60,7 @@ class Transactions:
         outcomes = [APPLIED]
         size = rows = 0
         for at, part in enumerate(parts):
-            code, result = self._call(context, catalog.key[0], part, parts[:at])
+            code, result = self._call(context, catalog.key[0], part, parts[:at], parts[at + 1 :])
             size += len(result)
             rows += self._tables.renew()
             if size > REQUEST_BYTES_MAX or rows > ROWS_MAX:
@@ -70,7 +72,9 @@ class Transactions:
             outcomes.append(encode_outcome(part, code, result))
         return Code.OK, b"".join(outcomes)
 
-    def _call(self, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
+    def _call(
+        self, context: HostContext, slot: int, part: Part, earlier: list[Part], later: list[Part]
+    ) -> Result:
         instance = self._find(slot, part.created)
         if instance is None or instance.type != part.type:
             return Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH, b""
@@ -82,13 +86,15 @@ class Transactions:
             return Code.BAD_REQUEST, b"not a call for a transaction"
         context.instance = instance
         try:
-            if part.kind == PartKind.QUERY:
-                code, result = machine.query(context, part.op, part.args, part.body)
-            else:
+            if part.kind != PartKind.QUERY:
                 code, result = machine.apply(context, part.op, part.args, part.body)
                 if code == Code.OK:
                     code = machine.code_in_transaction(part.op, result)
                     result = _TOO_MUCH[1] if code == Code.TOO_LARGE else result
+            elif context.level >= LEVEL_OF_LARGE_KEY_SPACES and is_changed_by(part, later):
+                code, result = machine.query_whole(context, part.op, part.args, part.body)
+            else:
+                code, result = machine.query(context, part.op, part.args, part.body)
             if self._tables.failure is None and not context.is_deferred:
                 return code, result
         except (MemoryError, RecursionError):
