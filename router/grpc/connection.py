@@ -259,6 +259,7 @@ class Connection:
         "_waiting",
         "_window",
         "is_greeted",
+        "needing_leader",
         "postponed",
     )  # fmt: skip
 
@@ -311,6 +312,8 @@ class Connection:
         """Calls with something to send, which take turns."""
         self._stuck: Final[dict[int, Call]] = {}
         """Those whose own window is used up."""
+        self.needing_leader: Final[list[Call]] = []
+        """New calls of gRPC with the metadata ``hasleader``. The owner takes them from here."""
         self.postponed: Final[list[Call]] = []
         """Reads whose answers found no room. The owner takes them from here, and makes them again."""
 
@@ -544,13 +547,15 @@ class Connection:
                 self._drop(call, PROTOCOL_ERROR, events)
             else:
                 events.append((call, None if request.is_grpc else b"", True))
+        elif request.needs_leader and request.is_grpc:
+            self.needing_leader.append(call)
 
     def _decode(self, block: bytes) -> list[Field]:
         """Raises :class:`Malformed` for a fault of this request alone."""
         try:
             return self._decoder.decode(block)
-        except TooManyHeaders as error:
-            raise Malformed(str(error)) from None
+        except TooManyHeaders as many:  # mypyc gives a name one type.
+            raise Malformed(str(many)) from None
         except BadHeaders as error:
             raise self._broken(COMPRESSION_ERROR, str(error)) from None
 

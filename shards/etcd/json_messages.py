@@ -128,7 +128,8 @@ def _integer(digits: str) -> object:
     return int(digits)
 
 
-_DECODER: Final = json.JSONDecoder(parse_int=_integer)
+_DECODER: Final = json.JSONDecoder(parse_int=_integer, parse_float=str.encode)
+"""No field has a fraction either, so these stay unconverted, as bytes."""
 
 
 def _fill(message: Message, kind: str, given: Any, depth: int) -> Iterator[bool]:

@@ -53,6 +53,9 @@ class Tasks(Protocol):
     def begin(self, link: Link, call: Call, message: bytes | None, is_end: bool) -> None:
         """Starts a task that answers a call."""
 
+    def is_streaming(self, call: Call) -> bool:
+        """Whether a call is one with many messages."""
+
     def begin_plain(self, link: Link, call: Call, piece: bytes, is_end: bool) -> None:
         """Starts a task that answers a request with JSON, of whose body a piece has come."""
 
@@ -148,6 +151,8 @@ class Link:
             except Broken:
                 self.push()
                 return False
+            if self.connection.needing_leader:
+                self._begin_silent()
         self.push()
         self.is_paused = self._is_full()
         return not self.is_paused
@@ -190,6 +195,14 @@ class Link:
                 raise
             faults.note(f"the call {call.path.decode('latin-1')}", error)
             self.connection.fail(call, Status.INTERNAL, FAILED)
+
+    def _begin_silent(self) -> None:
+        """Begins streams that need a leader before their first message, so that they end without one."""
+        for call in self.connection.needing_leader:
+            if not call.is_answered and self._tasks.is_streaming(call):
+                call.is_answered = True
+                self._tasks.begin(self, call, None, False)
+        self.connection.needing_leader.clear()
 
     def _begin_plain(self, call: Call, piece: bytes, is_end: bool) -> None:
         method = call.request.method.decode("latin-1")

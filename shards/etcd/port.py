@@ -201,6 +201,10 @@ class Port:
             text = f"unknown method {method} for service {service}"
             link.connection.fail(call, Status.UNIMPLEMENTED, text)
 
+    def is_streaming(self, call: Call) -> bool:
+        """Whether a call is one with many messages."""
+        return call.path in self._streaming
+
     async def _run(self, link: Link, call: Call, work: Callable[[], Awaitable[None]]) -> None:
         """Does the work for a call, in the time that its client gives it. An error ends only this call."""
         if call.is_over:  # Its client has cancelled it already.
@@ -281,6 +285,8 @@ class Port:
 
     async def _drain(self, link: Link) -> None:
         wire = link.wire
+        if not wire.queued_bytes:  # The client has read it before this task began, and more may be ready.
+            link.push()
         while unread := wire.queued_bytes:
             read = link.sent_bytes - unread
             with trio.move_on_after(self._unread_s):

@@ -11,7 +11,7 @@ from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.messages import FIELDS
 from quorate.shards.etcd.varints import Malformed, read_varint
 
-PARTS_MAX: Final = 100_000
+PARTS_MAX: Final = 65_536
 """The most fields and members of lists in a request, with all that it contains."""
 DEPTH_MAX: Final = 100
 ANY: Final = 1 << 32

@@ -130,6 +130,32 @@ def test_a_large_answer_is_sent_in_slices_however_fast_its_client_reads() -> Non
     assert link.sent_bytes < 2 * SLICE_BYTES and around.later == 1
 
 
+async def test_sending_goes_on_if_the_socket_drains_before_the_port_waits_for_it() -> None:
+    async with serving() as stage:
+        dialed = await stage.dial()
+        await dialed.call("echo", b"")
+        reply = dialed.client.replies[dialed.client.call("/test/wait", b"")]
+        await dialed.send()
+        await stage.service.until_running(1)
+        await wait_all_tasks_blocked()
+        (link,) = stage.port._open
+        link.connection.answer(link.connection.under_way()[0], b"the rest")
+        link.is_draining = True
+        stage.port.wait_for_reader(link)
+        await dialed.until(lambda: reply.has_ended)
+
+
+async def test_a_stream_that_needs_a_leader_can_fail_before_its_first_message() -> None:
+    async def watch(exchange: Exchange) -> None:
+        raise Failure(Status.UNAVAILABLE, "etcdserver: no leader")
+
+    async with serving(streaming={WATCH: watch}) as stage:
+        dialed = await stage.dial()
+        reply = dialed.client.replies[dialed.client.begin(WATCH.decode(), [(b"hasleader", b"true")])]
+        await dialed.until(lambda: reply.has_ended)
+        assert reply.status == Status.UNAVAILABLE
+
+
 async def test_a_stream_that_is_not_read_takes_no_further_requests() -> None:
     taken = 0
 
