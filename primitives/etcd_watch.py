@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from quorate.primitives.etcd_machine import QueryOp
 from quorate.primitives.etcd_reading import EtcdEntries, ask, removed_range
+from quorate.primitives.etcd_removals import EarlierSteps
 from quorate.primitives.etcd_steps import (
     END,
     HEAD,
@@ -51,8 +52,8 @@ class EtcdChanges:
     If a large range was removed at once, its keys are read at the revision before, so that each has its
     event."""
 
-    __slots__ = ("_filter", "_is_prefix", "_oldest", "_options", "_port", "_previous", "_ready", "_ref",
-                 "_removed", "_revision", "_stream")  # fmt: skip
+    __slots__ = ("_earlier", "_filter", "_is_prefix", "_oldest", "_options", "_port", "_previous", "_ready",
+                 "_ref", "_removed", "_revision", "_stream")  # fmt: skip
 
     def __init__(self, port: ClientPort, revision: int | None, ref: Reference, **options: Any) -> None:
         """``options`` are those of ``ClientPort.watch``."""
@@ -65,6 +66,7 @@ class EtcdChanges:
         self._is_prefix: Final = options["key"] is None
         self._filter: Final[bytes] = (options["prefix"] if self._is_prefix else options["key"]) or b""
         self._ready: Final[deque[StreamEvent]] = deque()
+        self._earlier = EarlierSteps()
         self._removed: StreamEvent | None = None
         """A range that was removed, and whose keys are still to be read."""
         if len(self._filter) > KEY_BYTES_MAX:  # Nodes take no longer filters: see :meth:`_wants`.
@@ -121,7 +123,11 @@ class EtcdChanges:
             self._removed = event
         elif event.kind == PROGRESS:
             self._ready.append(event)
-        elif event.kind != END and self._wants(event.key):
+        elif event.kind == END:
+            self._earlier = EarlierSteps()
+        elif self._wants(event.key):
+            if event.kind in (PUT_PART, REMOVED_PART):
+                self._earlier.change(event.key, _entry(_whole(event.key, event.value)))
             is_oldest = HEAD.unpack_from(event.value)[0] == self._oldest
             former = None if event.previous is None or is_oldest else _whole(event.key, event.previous)
             self._ready.append(event._replace(
@@ -139,10 +145,11 @@ class EtcdChanges:
         asked = removed_range(event.value, flags)
         gone = event.value[: HEAD.size]
         found: list[StreamEvent] = []
-        async for entry in EtcdEntries(self._port, self._ref, asked, is_kept=True):
+        entries = EtcdEntries(self._port, self._ref, asked, is_kept=True)
+        listed = [entry async for entry in entries if self._wants(entry.key)]
+        put = self._earlier.remove(asked)  # Not before the last wait: a cancelled call is repeated.
+        for entry in [*(entry for entry in listed if self._earlier.has_left(entry.key)), *put]:
             key = entry.key
-            if not self._wants(key):
-                continue
             former = None
             if self._previous and revision != self._oldest:
                 head = HEAD.pack(entry.mod_revision, entry.create_revision, entry.version, entry.lease)

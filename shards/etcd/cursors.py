@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import Final
 
+from quorate.primitives.etcd_removals import EarlierSteps
 from quorate.primitives.etcd_steps import EtcdEntry, EtcdFlag, EtcdRange, Refusal
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.changes import PIECE_BYTES, Batch, Change, Load, Revision, size_of
@@ -63,12 +65,13 @@ class Cursor:
         number, spend = revision.number, self._slices.spend
         self.begun = max(self.begun, number)
         batches: dict[Span, Batch] = {}
-        load = Load()
+        load, earlier = Load(), EarlierSteps()
         for part in revision.parts:
             if isinstance(part, Change):
+                earlier.change(part.entry.key, None if part.is_removed else part.entry)
                 await self._sort(part, batches, load)
             else:
-                await self._sort_removed(part, space, batches, load)
+                await self._sort_removed(part, earlier, space, batches, load)
         for span, batch in batches.items():
             steps = 1 + min(batch.size, PIECE_BYTES) // STEP_BYTES
             for follower in list(span.followers):
@@ -98,10 +101,11 @@ class Cursor:
             batch.size += size
 
     async def _sort_removed(
-        self, removed: EtcdRange, space: KeySpace, batches: dict[Span, Batch], load: Load
+        self, removed: EtcdRange, earlier: EarlierSteps, space: KeySpace, batches: dict[Span, Batch],
+        load: Load,
     ) -> None:
         """The same for the entries of a removed range. It reads only what the followers need of them."""
-        number = removed.revision + 1
+        number, put = removed.revision + 1, earlier.remove(removed)
         concerned = await self._concerned(removed, number)
         if not concerned:
             return
@@ -118,7 +122,10 @@ class Cursor:
                 raise
             await self._lose(concerned, max((await space.state()).oldest, number + 1))
             return
-        for entry in found.page.entries:
+        for entry in chain(found.page.entries, put):
+            if entry.mod_revision != number and not earlier.has_left(entry.key):
+                await self._slices.spend()
+                continue
             await self._sort(Change(EtcdEntry(entry.key, b"", number, 0, 0, 0), True, entry), batches, load)
 
     async def _concerned(self, removed: EtcdRange, number: int) -> list[Follower]:

@@ -32,7 +32,10 @@ from quorate.primitives.kv_versions import REMOVALS_MAX
 from quorate.primitives.records import Answer
 from quorate.shards.etcd import answers, keys, space
 from quorate.shards.etcd.calls import Failure
+from quorate.shards.etcd.changes import Batch, Revision
+from quorate.shards.etcd.cursors import Cursor, Follower
 from quorate.shards.etcd.messages import decode, encode
+from quorate.shards.etcd.slices import Slices
 from tests.helpers.space_port import SpacePort
 
 ALL = b"\0"
@@ -267,6 +270,41 @@ async def test_any_number_of_large_removals_follow_one_another(
             results += (await run(port, removal)).results
         nursery.cancel_scope.cancel()
     assert [result.deleted for result in results] == [14] * len(prefixes)
+
+
+# --- Events -----------------------------------------------------------------------------------------------
+
+
+class _Watcher(Follower):
+    """Notes the keys that are removed."""
+
+    def __init__(self) -> None:
+        super().__init__(b"k", b"l", 0)
+        self.removed: list[bytes] = []
+
+    def take(self, batch: Batch) -> bool:
+        self.removed += [change.entry.key for change in batch.changes if change.is_removed]
+        return True
+
+
+async def test_a_key_that_several_steps_remove_has_one_event(port: SpacePort) -> None:
+    there = await port.fill(600)
+    before = (await port.space.state()).revision
+    new = EtcdTransaction((), (EtcdPut(b"k9"),))
+    await run(port, EtcdDelete(there[5]), EtcdDelete(b"k", there[300]), new, EtcdDelete(b"k", ALL))
+    await port.other.put("last", "")
+    cursor, watcher, revision = Cursor(Slices()), _Watcher(), Revision()
+    cursor.add(watcher)
+    async with await port.space.watch(before) as events:
+        while not revision.add(await events.next()):
+            pass
+    await cursor.hand_on(revision, port.space)
+    assert sorted(watcher.removed) == [*there, b"k9"]
+    for_python = []
+    async with port.other.watch(revision=before) as watch:
+        while (event := await anext(watch)).key != b"last":
+            for_python += [] if event.value else [event.key]
+    assert for_python == watcher.removed
 
 
 # --- Steps ------------------------------------------------------------------------------------------------
