@@ -249,6 +249,16 @@ class _Transact(Operation):
             return False
 
 
+class _TransactLarge(_Transact):
+    """Below ``later_level`` it has wrong arguments: so former releases answer any body but TRANSACT's."""
+
+    __slots__ = ()
+
+    def level_of(self, args: list[Any]) -> int:
+        """See :meth:`Operation.level_of`."""
+        return self.later_level
+
+
 class EtcdMachine(Machine):
     """The replicated half of :class:`Etcd`."""
 
@@ -267,9 +277,9 @@ class EtcdMachine(Machine):
             Op.HOLD: Operation(
                 "HOLD", Number("revision", 1), space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES
             ),
-            Op.TRANSACT_LARGE: _Transact(
+            Op.TRANSACT_LARGE: _TransactLarge(
                 "TRANSACT_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
-                space=Space.TAKES, level=LEVEL_OF_LARGE_KEY_SPACES,
+                space=Space.TAKES, later_level=LEVEL_OF_LARGE_KEY_SPACES,
             ),
         },
         {

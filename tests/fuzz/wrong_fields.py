@@ -121,7 +121,7 @@ def right(operation: Operation) -> tuple[list[Any], bytes]:
     if operation.name == "TRANSACT" and operation.deferred:  # That of the catalog.
         return args, encode_parts([Part(1, MapMachine.TYPE, QueryOp.SIZE, PartKind.QUERY, [], b"")])
     if operation.body == Body.VALUE:
-        return args, _REQUESTS.get(operation.name, VALUE)
+        return args, _REQUESTS.get(operation.name.removesuffix("_KEPT").removesuffix("_LARGE"), VALUE)
     if operation.body == Body.VALUES:
         return args, VALUE
     return args, 2 * VALUE if operation.body == Body.OLD_AND_NEW else b""
