@@ -6,6 +6,7 @@ A token is ``quorate_ID_SECRET``. The cluster knows the id, and a hash of the se
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
@@ -24,6 +25,13 @@ PLAINTEXT: Final = "QUORATE_PLAINTEXT_TOKEN"
 """The one that permits sending a token without TLS to another computer."""
 TOKEN_BYTES_MAX: Final = 200
 HEAD: Final = "quorate"
+_SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
+"""A token as ``quorate token create`` makes it, whole or cut off."""
+
+
+def without_secrets(text: str) -> str:
+    """The text for a log: of each token in it, only the id is left."""
+    return _SECRET.sub("\\1…", text)
 
 
 def split_token(token: str) -> tuple[str, str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from quorate.primitives.ids import NodeId
 from quorate.shards.access.audit import Audit, Caller, Outcome, outcome_of, target_of
@@ -15,6 +15,20 @@ READING: Final = frozenset((
 ))  # fmt: skip
 """Operations that change nothing."""
 OPERATION_CHARS_MAX: Final = 40
+_USER_AT: Final = {"user-set": 0, "user-remove": 0, "token-add": 1}
+"""Which argument names a user."""
+
+
+class _Request(NamedTuple):
+    """A request under way."""
+
+    caller: Caller
+    operation: str
+    target: str
+    unknown: str
+    """A name in it that is no user's, and so may be a secret in the wrong place; else empty."""
+    nameless: str
+    """The target without that name."""
 
 
 class AuditedRequests:
@@ -26,8 +40,8 @@ class AuditedRequests:
     def __init__(self, cluster: KnownCluster, audit: Audit) -> None:
         self._cluster: Final = cluster
         self._audit: Final = audit
-        self._under_way: Final[dict[tuple[int, int], tuple[Caller, str, str]]] = {}
-        """By connection and request: its caller, operation and target."""
+        self._under_way: Final[dict[tuple[int, int], _Request]] = {}
+        """By connection and request."""
         self._saving: Final[set[int]] = set()
         """Connections that take a backup."""
 
@@ -43,7 +57,14 @@ class AuditedRequests:
             return
         self._end(connection, request, Outcome.UNKNOWN, "its number was used again")
         target = target_of(operation, arguments, self._node_name)
-        self._under_way[connection, request] = guard.caller, operation[:OPERATION_CHARS_MAX], target
+        unknown, nameless = "", target
+        at, state = _USER_AT.get(operation, len(arguments)), self._cluster.state
+        if at < len(arguments) and (state is None or str(arguments[at]) not in state.access.users):
+            unknown = str(arguments[at])
+            nameless = target_of(operation, [*arguments[:at], "?", *arguments[at + 1 :]], self._node_name)
+        self._under_way[connection, request] = _Request(
+            guard.caller, operation[:OPERATION_CHARS_MAX], target, unknown, nameless
+        )
 
     def answered(self, connection: int, request: int, code: int, text: str) -> None:
         """A request, of whatever kind, gets its answer."""
@@ -57,7 +78,10 @@ class AuditedRequests:
     def _end(self, connection: int, request: int, outcome: str, reason: str) -> None:
         found = self._under_way.pop((connection, request), None)
         if found is not None:
-            caller, operation, target = found
+            caller, operation, target, unknown, nameless = found
+            if unknown and not (operation == "user-set" and outcome == Outcome.DONE):
+                target = nameless
+                reason = reason.replace(f"no user {unknown}", "no such user").replace(repr(unknown), "?")
             self._audit.note(caller, operation, target, outcome, reason)
 
     def _node_name(self, node: int) -> str:

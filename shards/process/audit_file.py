@@ -16,6 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
+from quorate.router.tokens import without_secrets
 from quorate.shards.access.audit import Caller, Outcome
 from quorate.shards.process.logs import log
 
@@ -154,6 +155,8 @@ class AuditFile:
             line["repeated"] = repeated
         if self._lost_unreported:
             line["lines_lost_before"] = self._lost_unreported
+        # A token may have been typed where any name belongs.
+        line = {name: without_secrets(one) if isinstance(one, str) else one for name, one in line.items()}
         try:
             self._follow()
             self._append(json.dumps(line).encode() + b"\n")

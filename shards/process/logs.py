@@ -14,6 +14,7 @@ from typing import Any, Final
 import structlog
 
 from quorate.router.lines import ERROR, WARNING, write_line
+from quorate.router.tokens import without_secrets
 
 
 class _Log:
@@ -35,20 +36,22 @@ class _Log:
             _log(self._users.warning, event, fields)
         else:
             shown = "".join(f" {name}={value!r}" for name, value in fields.items())
-            write_line(sys.stderr, f"quorate: {event}{shown}", WARNING)
+            write_line(sys.stderr, without_secrets(f"quorate: {event}{shown}"), WARNING)
 
     def error(self, event: str, traceback: str = "") -> None:
         """Logs a problem that an operator must solve. ``traceback``: where a bug is."""
         if structlog.is_configured():
             _log(self._users.error, event, {"traceback": traceback} if traceback else {})
         else:
-            write_line(sys.stderr, f"quorate: {event}\n{traceback}".rstrip(), ERROR)
+            write_line(sys.stderr, without_secrets(f"quorate: {event}\n{traceback}".rstrip()), ERROR)
 
 
 def _log(method: Callable[..., Any], event: str, fields: dict[str, Any]) -> None:
     """Logs an event. The node goes on if the log's disk is full, or the program's own processors fail."""
+    # A token may have been typed where any name belongs.
+    shown = {name: without_secrets(one) if isinstance(one, str) else one for name, one in fields.items()}
     with suppress(Exception):
-        method(event, **fields)
+        method(without_secrets(event), **shown)
 
 
 log: Final = _Log()
