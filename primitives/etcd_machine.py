@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any, Final
 
-from quorate.primitives import etcd_leases, etcd_revisions, etcd_transactions, kv_versions
+from quorate.primitives import etcd_alarms, etcd_leases, etcd_revisions, etcd_transactions, kv_versions
 from quorate.primitives.arguments import BAD_ARGS, CONDITION, TOO_LARGE, bad_op, within
 from quorate.primitives.errors import Code
 from quorate.primitives.etcd_entries import count_range, read_range
@@ -66,6 +66,8 @@ class Op:
     TRANSACT_LARGE: Final = 11
     """``[revision]``, body: a large transaction, and verdicts at that revision unless it is 0. Answers like
     TRANSACT. See ``etcd_transactions``."""
+    ALARM: Final = 15
+    """``[member, kind, raised]``: raises or disarms an alarm. Answers it, unless there was none to disarm."""
 
 
 class QueryOp:
@@ -91,6 +93,8 @@ class QueryOp:
     ``revision``."""
     READ: Final = 8
     """``[]``, body: a transaction that changes nothing. Answers like TRANSACT."""
+    ALARMS: Final = 15
+    """``[]``: the present revision, and the alarms; see ``etcd_alarms``."""
     RANGE_KEPT: Final = 16
     """Like RANGE, also at a compacted revision that is still kept: see ``etcd_revisions``."""
     COUNT_KEPT: Final = 17
@@ -231,6 +235,7 @@ _QUERIES: Final[dict[int, Callable[[View, list[Any], bytes], Result]]] = {
     QueryOp.LEASES: _leases, QueryOp.STATE: _state, QueryOp.AT: _at, QueryOp.READ: _read,
     QueryOp.RANGE_KEPT: partial(_range, is_kept=True), QueryOp.COUNT_KEPT: partial(_count, is_kept=True),
     QueryOp.AT_KEPT: partial(_at, is_kept=True), QueryOp.READ_LARGE: _read_large,
+    QueryOp.ALARMS: etcd_alarms.listed,
 }  # fmt: skip
 
 
@@ -281,6 +286,7 @@ class EtcdMachine(Machine):
                 "TRANSACT_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
                 space=Space.TAKES, later_level=LEVEL_OF_LARGE_KEY_SPACES,
             ),
+            Op.ALARM: etcd_alarms.SET,
         },
         {
             QueryOp.RANGE: Operation("RANGE", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX),
@@ -291,6 +297,7 @@ class EtcdMachine(Machine):
             ),
             QueryOp.LEASES: Operation("LEASES", Bytes("after", 8, 8, or_none=True), _ROWS),
             QueryOp.STATE: Operation("STATE"),
+            QueryOp.ALARMS: Operation("ALARMS", level=LEVEL_OF_LARGE_KEY_SPACES),
             QueryOp.AT: Operation("AT", _REVISION),
             QueryOp.READ: Operation("READ", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX),
             QueryOp.RANGE_KEPT: Operation(
@@ -321,12 +328,15 @@ class EtcdMachine(Machine):
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
         try:
+            etcd_alarms.check(ctx, self.OPERATIONS.commands.get(op), args, body)
             if op == Op.TRANSACT:
                 return _transact(ctx, args, body)
             if op == Op.TRANSACT_LARGE:
                 return _transact_large(ctx, args, body)
             if body:
                 return BAD_ARGS
+            if op == Op.ALARM and ctx.level >= LEVEL_OF_LARGE_KEY_SPACES:
+                return etcd_alarms.change(ctx, args)
             if op == Op.COMPACT:
                 if len(args) != 1 or not within(args[0], 0, INT_MAX):
                     return BAD_ARGS

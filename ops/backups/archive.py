@@ -9,6 +9,9 @@ The first record is ``ABOUT``. Each group has a ``GROUP`` record, ``ROWS`` recor
 group is there twice, only the later one counts. The last record is ``END``. Its content is the SHA-256 of the
 heads of all others, so nothing can be missing, changed or exchanged unnoticed.
 
+A backup that ``etcdctl`` has saved goes on with zeros up to a multiple of 512 bytes, and the SHA-256 of all
+before. ``etcdctl`` keeps no file without that.
+
 In a directory with several backups, the content of ``ROWS`` records is in files below ``chunks/``, which all
 backups share. The name of each is its hash. Rows are cut into chunks where their keys say so, so rows that
 have not changed since the last backup give the same chunks again.
@@ -37,11 +40,18 @@ CHUNKS: Final = "chunks"
 _START: Final = struct.Struct(f">{len(MAGIC)}sH")
 _OWN: Final = GROUP_SLOT.to_bytes(2, "big")
 _HEAD: Final = struct.Struct(">BII32s")
+_SECTOR_BYTES: Final = 512
+_READ_BYTES: Final = 1 << 20
 
 
 def count_entries(keys: Iterable[bytes]) -> int:
     """How many rows belong to primitives. The others are the group's own, such as sessions and history."""
     return sum([key[2:4] != _OWN for key in keys])
+
+
+def padding(size: int) -> bytes:
+    """The zeros between a backup of this size and the hash for ``etcdctl``."""
+    return bytes(-size % _SECTOR_BYTES)
 
 
 class Kind:
@@ -188,7 +198,7 @@ class BackupReader:
                 if kind == Kind.END:
                     if content != heads.digest():
                         raise self._damaged(offset, "records are missing or were exchanged before it")
-                    if file.read(1):
+                    if not _ends_well(file):
                         raise self._damaged(offset + _HEAD.size + stored_size, "nothing should follow")
                     return
                 heads.update(head)
@@ -218,6 +228,21 @@ class BackupReader:
 
     def _damaged(self, offset: int, why: str) -> BackupDamaged:
         return BackupDamaged(f"{self.path} is damaged at byte {offset}: {why}")
+
+
+def _ends_well(file: BinaryIO) -> bool:
+    """Whether nothing follows the last record, or just what ``etcdctl`` needs."""
+    left = file.tell()
+    rest, zeros = file.read(2 * _SECTOR_BYTES), padding(left)
+    if not rest:
+        return True
+    digest = hashlib.sha256()
+    file.seek(0)
+    while part := file.read(min(left, _READ_BYTES)):
+        digest.update(part)
+        left -= len(part)
+    digest.update(zeros)
+    return rest == zeros + digest.digest()
 
 
 def _expanded(stored: bytes, size: int, digest: bytes) -> bytes | None:

@@ -7,7 +7,7 @@ import os
 import secrets
 import struct
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import aclosing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple
@@ -66,7 +66,11 @@ async def save(
     with _destination(target) as (path, chunks):
         with _new_file(path) as file:
             writer = BackupWriter(file, chunks)
-            saving = _Saving(client, writer, tell)
+
+            async def add(kind: int, content: bytes) -> None:
+                writer.add(kind, content)
+
+            saving = Saving(client, add, tell)
             await saving.run()
             writer.end()
         if chunks is not None and keep is not None:
@@ -118,12 +122,15 @@ def _new_file(path: Path) -> Iterator[BinaryIO]:
     sync_directory(path.parent)
 
 
-class _Saving:
+class Saving:
     """Reads the cluster's groups into a backup."""
 
-    def __init__(self, client: Client, writer: BackupWriter, tell: Callable[[str], object]) -> None:
+    def __init__(
+        self, client: Client, add: Callable[[int, bytes], Awaitable[None]], tell: Callable[[str], object]
+    ) -> None:
+        """``add`` takes the kind and the content of each record."""
         self._client: Final = client
-        self._writer: Final = writer
+        self._add: Final = add
         self._tell: Final = tell
         self._heads: Final[dict[int, StateHead]] = {}
         self._sizes: Final[dict[int, tuple[int, int]]] = {}
@@ -148,7 +155,7 @@ class _Saving:
         """Saves all groups. Group 0 comes last, since it must know all moves that the others know."""
         shard_map = await self._client.shard_map()
         about: dict[str, Any] = {"cluster": shard_map.cluster_id.hex(), "time": time.time()}
-        self._writer.add(Kind.ABOUT, json.dumps(about).encode())
+        await self._add(Kind.ABOUT, json.dumps(about).encode())
         groups = set(shard_map.groups) - {SYSTEM_GROUP}
         for _ in range(_TRIES_MAX):
             for number, group in enumerate(sorted(groups), start=1):
@@ -184,7 +191,7 @@ class _Saving:
 
     async def _store(self, group: int, rows: AsyncIterator[tuple[bytes, bytes]]) -> None:
         _, head = await anext(rows)
-        self._writer.add(Kind.GROUP, group.to_bytes(4, "big") + head)
+        await self._add(Kind.GROUP, group.to_bytes(4, "big") + head)
         chunk: list[bytes] = []
         keys: list[bytes] = []
         chunk_size = count = entries = size = 0
@@ -196,14 +203,14 @@ class _Saving:
                 chunk_size += len(row)
             if chunk and (not key or is_last(key, len(row), chunk_size)):
                 digest.update(content := b"".join(chunk))
-                self._writer.add(Kind.ROWS, content)
+                await self._add(Kind.ROWS, content)
                 count, size, entries = count + len(chunk), size + chunk_size, entries + count_entries(keys)
                 chunk, keys, chunk_size = [], [], 0
             if not key:
                 break
         if decode_state_end(row) != (count, digest.digest()):
             raise Failure(f"the state of group {group} was changed on the way: try again")
-        self._writer.add(Kind.GROUP_END, row)
+        await self._add(Kind.GROUP_END, row)
         self._heads[group] = decode_state_head(head)
         self._sizes[group] = entries, size
 

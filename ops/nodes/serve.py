@@ -7,6 +7,7 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 
 import trio
 
@@ -28,6 +29,11 @@ def node_config(settings: Settings) -> NodeConfig:
     """Converts ``settings`` for the node."""
     cache_bytes = settings.cache_mib << 20
     sixth = cache_bytes // 6
+    for_etcd = settings.etcd_settings
+    if settings.etcd:
+        from quorate.ops.backups.streaming import stream_backup  # which other nodes need not load
+
+        for_etcd = replace(for_etcd, stream_backup=stream_backup)
     return NodeConfig(
         name=settings.name, data=settings.data, listen=settings.listen, peer=settings.peer,
         admin=settings.admin, health=settings.health, etcd=settings.etcd, advertise=settings.advertise,
@@ -36,7 +42,7 @@ def node_config(settings: Settings) -> NodeConfig:
         replicas=settings.replicas, together=settings.leaders == "together", tls=settings.tls,
         allows_plaintext=settings.allows_plaintext, clients_per_address=settings.clients_per_address,
         clients_per_user=settings.clients_per_user, audit=settings.audit, tracing=settings.tracing,
-        accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth, etcd_settings=settings.etcd_settings,
+        accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth, etcd_settings=for_etcd,
         engine=EngineSettings(
             slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth
         ),

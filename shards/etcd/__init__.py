@@ -7,6 +7,9 @@
 - ``messages.py``: etcd's messages; ``varints.py``: for those that are written by hand
 - ``json_calls.py``, ``json_messages.py``, ``json_writer.py``: etcd's interface as JSON
 - ``gateway.py``: an address, and what each of its callers uses of a key space
+- ``logins.py``, ``rights.py``: who the callers are, and what they may do
+- ``local_view.py``: what the node knows without others; ``leaders.py``: calls that require a leader
+- ``cluster.py``, ``alarms.py``, ``snapshots.py``, ``probes.py``, ``compaction.py``: what operators use
 - ``direct.py``: answers most puts and ranges without a task
 - ``feed.py``, ``changes.py``: the key space's changes, for all watches at this node
 - ``methods.py``, ``calls.py``: what the services need to answer calls

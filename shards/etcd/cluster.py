@@ -2,25 +2,28 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from typing import Final
 from zlib import crc32
 
+import trio
+
 from quorate.primitives.etcd_steps import EtcdEntry, EtcdRange, Refusal
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.router.slots import slot_of_name
+from quorate.shards.etcd.alarms import Alarms
+from quorate.shards.etcd.leaders import NO_LEADER
+from quorate.shards.etcd.local_view import LocalView
 from quorate.shards.etcd.messages import Fields, Message, decode
 from quorate.shards.etcd.refusals import refusal
-from quorate.shards.etcd.space import NAME, KeySpace
+from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.translation import encode_entry
-from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.monitoring.measured import MeasuredNode
 from quorate.shards.system.node_labels import service_of
 
 VERSION: Final = "3.5.17"
 """The release of etcd whose interface this is. Programs decide by it what they use."""
-_GET: Final = 0
-_NO_SPACE: Final = 1
+SIZE_S: Final = 1.0
+"""The store is measured at most this often."""
 SERVICE: Final = "etcd"
 """The name under which nodes tell each other where they serve etcd's clients."""
 
@@ -33,19 +36,21 @@ def service_name(namespace: str) -> str:
 class Cluster:
     """What the node knows of the cluster, for clients of one key space."""
 
-    def __init__(self, node: MeasuredNode, namespace: str, *, is_secured: bool) -> None:
+    def __init__(
+        self, node: MeasuredNode, namespace: str, view: LocalView, alarms: Alarms, *, is_secured: bool
+    ) -> None:
         self._node: Final = node
         self._namespace: Final = namespace
+        self._view: Final = view
+        self._alarms: Final = alarms
         self._scheme: Final = "https" if is_secured else "http"
+        self._size = -math.inf, 0
+        """When the store was measured, and its size."""
 
     # --- Cluster --------------------------------------------------------------------------------------
 
-    async def members(self, space: KeySpace, request: Message) -> Fields:
-        """``MemberList``"""
-        revision = (await space.state()).revision if request.linearizable else 0
-        return {"header": space.header(revision), "members": list(self._members())}
-
-    def _members(self) -> Iterator[Fields]:
+    def members(self) -> Iterator[Fields]:
+        """The members of ``MemberListResponse``."""
         state = self._node.engine.cluster
         if state is None:
             return
@@ -58,40 +63,23 @@ class Cluster:
 
     # --- Maintenance ----------------------------------------------------------------------------------
 
-    def _group(self) -> tuple[GroupDriver | None, NodeId]:
-        """This node's replica of the group that has the key space, and the node that leads the group."""
-        engine = self._node.engine
-        shard_map = engine.shard_map
-        if shard_map is None:
-            return None, NodeId(0)
-        group = GroupId(shard_map.group(slot_of_name(shard_map.salt, self._namespace, NAME)))
-        driver = engine.groups.get(group)
-        leader = shard_map.leaders.get(group) if driver is None else driver.leader_node
-        return driver, leader or NodeId(0)
+    def stored_bytes(self) -> int:
+        """The size of the node's whole store."""
+        now_s = trio.current_time()
+        if now_s >= self._size[0] + SIZE_S:
+            self._size = now_s, self._node.stored_bytes()
+        return self._size[1]
 
-    def has_leader(self) -> bool:
-        """Whether some node leads the key space's group, as far as this one knows."""
-        return bool(self._group()[1])
-
-    async def status(self, space: KeySpace, request: Message) -> Fields:
-        """``Status``"""
-        state = await space.state()
-        driver, leader = self._group()
-        size = self._node.stored_bytes()
-        index = 0 if driver is None else int(driver.applying.applied)
+    def status(self) -> Fields:
+        """The fields of ``StatusResponse``, but for its header."""
+        driver, leader, size = self._view.driver, self._view.leader(), self.stored_bytes()
+        applied = 0 if driver is None else int(driver.applying.applied)
         return {
-            "header": space.header(state.revision), "version": VERSION, "dbSize": size, "dbSizeInUse": size,
-            "leader": int(leader), "raftIndex": index, "raftAppliedIndex": index,
-            "raftTerm": space.member.term if driver is None else int(driver.replica.term),
-            "errors": [_alarm_text(space)] if self._node.engine.disk.shortage else [],
+            "version": VERSION, "dbSize": size, "dbSizeInUse": size, "leader": int(leader),
+            "raftIndex": 0 if driver is None else max(applied, int(driver.replica.commit)),
+            "raftAppliedIndex": applied, "raftTerm": 1 if driver is None else int(driver.replica.term),
+            "errors": [*([] if leader else [NO_LEADER]), *map(str, self._alarms.known())],
         }  # fmt: skip
-
-    async def alarm(self, space: KeySpace, request: Message) -> Fields:
-        """``Alarm``: a full disk is one, which ends by itself."""
-        alarms = []
-        if request.action == _GET and self._node.engine.disk.shortage:
-            alarms.append({"memberID": space.member.number, "alarm": _NO_SPACE})
-        return {"header": space.header((await space.state()).revision), "alarms": alarms}
 
     async def defragment(self, space: KeySpace, request: Message) -> Fields:
         """``Defragment``: there is nothing to do, since the store does it all the time."""
@@ -116,7 +104,3 @@ class Cluster:
         """``Hash``"""
         answer = await self.hash_of_keys(space, decode("HashKVRequest", b""))
         return {"header": answer["header"], "hash": answer["hash"]}
-
-
-def _alarm_text(space: KeySpace) -> str:
-    return f"memberID:{space.member.number} alarm:NOSPACE "

@@ -5,15 +5,16 @@ nothing is checked here that is not checked for everybody. """
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from functools import partial
 from random import Random
 from typing import Any, Final
 
 import trio
 
-from quorate.primitives.errors import QuorateError
+from quorate.primitives.errors import OutcomeUnknown, QuorateError, SessionLost, Unavailable
 from quorate.primitives.ids import PrimitiveId
 from quorate.router.certificates import Credentials
 from quorate.router.client.client import Client, attach
@@ -24,29 +25,28 @@ from quorate.router.link import ByteLink
 from quorate.router.network import Poller
 from quorate.shards.access.audit import Audit, Caller, Outcome
 from quorate.shards.etcd import keys, leases
+from quorate.shards.etcd.alarms import ACTIVATE, GET, Alarm, Alarms
 from quorate.shards.etcd.calls import Failure, Peer
 from quorate.shards.etcd.candidates import Lines
-from quorate.shards.etcd.cluster import VERSION, Cluster
+from quorate.shards.etcd.cluster import Cluster
+from quorate.shards.etcd.compaction import compact_regularly, policy_of
 from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.etcd.feed import Feed
+from quorate.shards.etcd.leaders import Leaders, no_leader
 from quorate.shards.etcd.link import Direct, Link
+from quorate.shards.etcd.local_view import LocalView
 from quorate.shards.etcd.locks import Queues
-from quorate.shards.etcd.messages import Fields, Malformed, Message, decode, encode
+from quorate.shards.etcd.logins import Logins
+from quorate.shards.etcd.messages import Fields, Message, encode, request_of
 from quorate.shards.etcd.methods import Exchange, Streaming, Unary
 from quorate.shards.etcd.port import Port
-from quorate.shards.etcd.refusals import (
-    AUTH_FAILED,
-    AUTH_NOT_ENABLED,
-    BAD_TOKEN,
-    STOPPED,
-    elsewhere,
-    failure_of,
-    refusal,
-)
+from quorate.shards.etcd.probes import Probes
+from quorate.shards.etcd.refusals import STOPPED, TOO_MANY_REQUESTS, elsewhere, failure_of, refusal
 from quorate.shards.etcd.renewals import Renewals
 from quorate.shards.etcd.rights import Rights
-from quorate.shards.etcd.space import REQUEST_S, KeySpace, Member
+from quorate.shards.etcd.snapshots import Snapshots
+from quorate.shards.etcd.space import NAME, REQUEST_S, KeySpace, Member
 from quorate.shards.etcd.unserved import UNSERVED, Unserved
 from quorate.shards.etcd.watches import serve_watches
 from quorate.shards.monitoring.measured import MeasuredNode
@@ -59,15 +59,16 @@ from quorate.shards.process.refused_clients import RefusedClients
 
 IDLE_S: Final = 60.0
 """A caller's client is closed when nothing has used it for so long."""
-NO_USER: Final = "etcdserver: user name is empty"
+CALLERS_MAX: Final = 10_000
+"""Callers with a client at a time. Those with the same address, user and token count as one."""
+CROWDED: Final = 0.9
+"""From this part of them on, a client is closed as soon as its last call cannot be under way any more."""
 CREATE_S: Final = 1.0
 """The pause before the key space is asked for again, if the cluster has refused it."""
 LATE_S: Final = 1.0
-"""How often direct calls are looked for that take too long."""
+"""How often direct calls are looked for that take too long, and clients that are idle."""
 _ITSELF: Final = Caller("", is_trusted=True)
 _TERM: Final = 1
-_NAME_SHOWN: Final = 100
-"""The audit log has so much of a name that failed to log in."""
 
 Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
 """Returns the fields of its answer, or the encoded answer."""
@@ -90,13 +91,14 @@ class _Session:
         self.uses = 0
         """Calls under way."""
         self.used_s = trio.current_time()
+        self.ended: Final = trio.Event()
+        self._begun = 0
 
-    async def until_idle(self) -> None:
-        """Waits until nothing has used it for a while."""
-        begun = -1
-        while self.uses or self.direct.begun != begun or trio.current_time() < self.used_s + IDLE_S:
-            begun = self.direct.begun
-            await trio.sleep(IDLE_S)
+    def idle_s(self, now_s: float) -> float:
+        """For how long nothing has used it. Direct calls count when this is asked."""
+        if self.uses or self.direct.begun != self._begun:
+            self.used_s, self._begun = now_s, self.direct.begun
+        return now_s - self.used_s
 
 
 class Gateway:
@@ -113,13 +115,21 @@ class Gateway:
         self._address: Final = address
         self._namespace: Final = namespace
         self._connect: Final = connect
-        self._authenticator: Final = authenticator
         self._random: Final = random
         self._soon: Final = soon
         self._audit: Final = audit
         self._settings: Final = settings
         self._rights: Final = Rights(authenticator, namespace)
-        self._cluster: Final = Cluster(node, namespace, is_secured=credentials is not None)
+        self._logins: Final = Logins(authenticator, self._rights, audit, namespace)
+        self._view: Final = LocalView(node.engine, namespace)
+        self._leaders: Final = Leaders(self._view)
+        self._alarms: Final = Alarms(node.engine, self._view)
+        self._cluster: Final = Cluster(
+            node, namespace, self._view, self._alarms, is_secured=credentials is not None
+        )
+        self._snapshots: Final = Snapshots(settings.stream_backup)
+        # Their clients count as connections of the node's own port, which must keep room for others.
+        self._callers_max: Final = min(CALLERS_MAX, limits.all - limits.all // 10)
         self._sessions: Final[dict[Caller, _Session]] = {}
         self._opening: Final[dict[Caller, trio.Event]] = {}
         self._nursery: trio.Nursery | None = None
@@ -131,13 +141,16 @@ class Gateway:
         self._ready: Final = trio.Event()
         self._lack = ""
         """Why the cluster refuses to create the key space."""
-        self.strangers = 0
-        """How many calls were refused because their clients did not show who they are."""
-        refusals = {one.path: partial(_refuse, one) for one in UNSERVED}
+        self._probes: Final = Probes(
+            int(node.engine.node), self._view, self._cluster, self._alarms, self._leaders, self._ready,
+            lambda: self.watches,
+        )  # fmt: skip
+        refusals: dict[bytes, Unary] = {one.path: partial(_refuse, one) for one in UNSERVED}
         self.port: Final = Port(
-            {**self._unary(), **refusals}, self._streaming(),
+            {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()},
+            {path: self._leaders.streaming(one) for path, one in self._streaming().items()},
             {PUT: self._direct(DirectCalls.put), RANGE: self._direct(DirectCalls.range)},
-            http=self._plain, credentials=credentials, poller=poller, connections_max=limits.all,
+            http=self._probes.page, credentials=credentials, poller=poller, connections_max=limits.all,
             per_address_max=limits.per_address, per_user_max=limits.per_user,
         )  # fmt: skip
 
@@ -148,6 +161,7 @@ class Gateway:
             nursery.start_soon(self.port.run, listeners)
             nursery.start_soon(keep_running, "ending late calls of etcd's clients", self._end_late)
             nursery.start_soon(keep_running, "looking for lost rights of etcd's clients", self._rights.run)
+            nursery.start_soon(keep_running, "looking for etcd's leader", self._leaders.run, self._ask)
             await keep_running("following the keys of etcd's clients", self._follow)
 
     async def _follow(self) -> None:
@@ -157,25 +171,43 @@ class Gateway:
             await self._create(self._space(client))
             self._own = self._space(client)  # By now the node knows its cluster's id.
             if self._feed is None:
-                self._feed = Feed(self._own, self._crowd, self._cluster.has_leader)
+                self._feed = Feed(self._own, self._crowd, lambda: self._view.leader() != 0)
                 self._lines = Lines(self._feed)
             self._feed.space = self._own
             self._ready.set()
-            await self._feed.run()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(keep_running, "compacting etcd's keys", self._compact, self._own)
+                await self._feed.run()
+
+    async def _ask(self) -> bool:
+        """Asks the key space's leader if the node has no replica. Returns whether it did."""
+        if self._own is None or self._view.driver is not None:
+            return False
+        await self._view.ask(self._own)
+        return True
+
+    async def _compact(self, space: KeySpace) -> None:
+        """Compacts the key space regularly, if the settings say so."""
+        policy = policy_of(self._settings, self._node.data, self._namespace, space.member.cluster)
+        if policy is not None:
+            view = self._view
+            await compact_regularly(space, policy, view.known, lambda: view.leader() == space.member.number)
 
     async def _create(self, space: KeySpace) -> None:
         """Creates the key space, as soon as the cluster permits it: one that is being upgraded does not."""
-        while True:
+        while not self._view.resolve(space.ref):  # A node that has it needs no leader to begin.
             try:
                 await space.create()
+            except (Unavailable, OutcomeUnknown, SessionLost):
+                self._lack = ""  # An outage is no refusal: streams wait for its end.
             except QuorateError as error:
                 if str(error) != self._lack:
                     self._lack = str(error)
                     log.warning("clients of etcd cannot be served yet", reason=self._lack)
             else:
-                self._lack = ""
-                return
+                break
             await trio.sleep(CREATE_S)
+        self._lack = ""
 
     # --- For the metrics ------------------------------------------------------------------------------
 
@@ -195,6 +227,11 @@ class Gateway:
         return self.port.refused
 
     @property
+    def strangers(self) -> int:
+        """How many calls were refused because their clients did not show who they are."""
+        return self._logins.strangers
+
+    @property
     def watches(self) -> int:
         """Open watches."""
         return self._crowd.watches
@@ -212,73 +249,56 @@ class Gateway:
         await trio.lowlevel.checkpoint()
         if address != self._address:
             raise ConnectionRefusedError("other nodes are reached through this one")
+        if self._rights.denial(caller) and not (caller in self._sessions and self._sessions[caller].uses):
+            self._end(caller)  # It would dial again and again, and the audit log would have each refusal.
+            raise ConnectionRefusedError("the caller may not read any more")
         return self._connect(caller)
 
-    def _space(self, client: Client) -> KeySpace:
+    def _member(self) -> Member:
         shard_map = self._node.engine.shard_map
         cluster = 1 if shard_map is None else int.from_bytes(shard_map.cluster_id[:8], "big") or 1
-        return KeySpace(client, self._namespace, Member(cluster, int(self._node.engine.node), _TERM))
+        return Member(cluster, int(self._node.engine.node), _TERM)
 
-    def _known(self, peer: Peer) -> Caller | None:
-        """Whom the cluster sees; None if its token was not checked yet, or is not valid. Raises Failure if
-        the caller has not shown who it is, although it must."""
-        caller = peer.caller
-        if peer.token:
-            token = self._authenticator.recall(peer.token)
-            if token is None:
-                return None
-            return caller._replace(user=token.user, token=token.id, is_trusted=False)
-        if caller.needs_token or not (
-            caller.user or caller.is_trusted or not self._authenticator.access().is_on
-        ):
-            raise self._refused(peer, NO_USER)
-        return caller
-
-    async def _caller(self, peer: Peer) -> Caller:
-        """The same, but waits until the token is checked."""
-        caller = self._known(peer)
-        if caller is None and await self._authenticator.check(peer.token) is not None:
-            caller = self._known(peer)
-        if caller is None:
-            raise self._refused(peer, BAD_TOKEN)
-        return caller
-
-    def _refused(self, peer: Peer, text: str, name: str = "") -> Failure:
-        """Notes that a caller has not shown who it is. ``name``: who it says that it is."""
-        self.strangers += 1
-        caller = peer.caller._replace(user=name[:_NAME_SHOWN]) if name else peer.caller
-        self._audit.note(caller, "connect", "", Outcome.REFUSED, text)
-        return refusal(text)
+    def _space(self, client: Client) -> KeySpace:
+        space = KeySpace(client, self._namespace, self._member())
+        self._view.resolve(space.ref)
+        return space
 
     @asynccontextmanager
-    async def _session(self, peer: Peer) -> AsyncIterator[_Session]:
+    async def _session(self, peer: Peer, *, is_stream: bool = False) -> AsyncIterator[_Session]:
         """The caller's session, for the length of a call."""
-        caller = await self._caller(peer)
+        caller = await self._logins.reader(peer)
+        if not self._ready.is_set():
+            await self._until_ready(is_stream=is_stream)
+            caller = await self._logins.reader(peer)  # The node may not have known the users before.
         session = self._sessions.get(caller)
         if session is None:
             session = await self._open(caller)
         session.uses += 1
         try:
-            if self._rights.denial(caller):
-                await session.space.state()  # The audit log has what the cluster refuses.
-                self._rights.check(caller)
             yield session
         finally:
             session.uses -= 1
             session.used_s = trio.current_time()
 
-    async def _open(self, caller: Caller) -> _Session:
-        with trio.move_on_after(0 if self._lack else REQUEST_S):
-            await self._ready.wait()
-        if self._lack:
-            raise Failure(Status.UNAVAILABLE, self._lack)
+    async def _until_ready(self, *, is_stream: bool) -> None:
+        """Waits until the key space exists. A stream outlasts any outage."""
+        with trio.move_on_after(math.inf if is_stream else REQUEST_S):
+            while not self._ready.is_set() and not self._lack:
+                with trio.move_on_after(CREATE_S):
+                    await self._ready.wait()
         if not self._ready.is_set():
-            raise failure_of(trio.TooSlowError())
+            raise Failure(Status.UNAVAILABLE, self._lack) if self._lack else failure_of(trio.TooSlowError())
+
+    async def _open(self, caller: Caller) -> _Session:
+        await self._until_ready(is_stream=False)
         session = self._sessions.get(caller)
         if session is not None:  # Another call has opened it meanwhile.
             return session
         opened = self._opening.get(caller)
         if opened is None and self._nursery is not None:
+            if len(self._sessions) + len(self._opening) >= self._callers_max:
+                raise refusal(TOO_MANY_REQUESTS)
             opened = self._opening[caller] = trio.Event()
             self._nursery.start_soon(self._keep, caller, opened)
         if opened is not None:
@@ -312,10 +332,25 @@ class Gateway:
             renew = partial(session.renewals.run, partial(self._second_space, caller))
             nursery.start_soon(keep_running, "renewing leases of etcd's clients", renew)
             try:
-                await session.until_idle()
+                await session.ended.wait()
             finally:
-                del self._sessions[caller]
+                if self._sessions.get(caller) is session:
+                    self._end(caller)
             nursery.cancel_scope.cancel()
+
+    def _end(self, caller: Caller) -> None:
+        """Closes the caller's client, if it has one."""
+        session = self._sessions.pop(caller, None)
+        if session is not None:
+            session.ended.set()
+
+    def _end_idle(self) -> None:
+        """Closes the clients that nothing has used for a while, or whose callers may not read any more."""
+        is_crowded = len(self._sessions) >= CROWDED * self._callers_max
+        most_s, now_s = REQUEST_S + LATE_S if is_crowded else IDLE_S, trio.current_time()
+        for caller, session in list(self._sessions.items()):
+            if session.idle_s(now_s) >= most_s or (not session.uses and self._rights.denial(caller)):
+                self._end(caller)
 
     @asynccontextmanager
     async def _second_space(self, caller: Caller) -> AsyncIterator[KeySpace]:
@@ -339,7 +374,9 @@ class Gateway:
         """Has a method begin calls, unless only a task can do that."""
 
         def begin(link: Link, call: Call, message: bytes) -> None:
-            caller = self._known(link.peer(call))
+            peer = link.peer(call)
+            may_begin = not peer.needs_leader or self._view.leader()
+            caller = self._logins.known(peer) if may_begin else None
             session = None if caller is None else self._sessions.get(caller)
             try:
                 if session is None or not method(session.direct, link, call, message):
@@ -350,11 +387,12 @@ class Gateway:
         return begin
 
     async def _end_late(self) -> None:
-        """Ends direct calls that take too long."""
+        """Ends direct calls that take too long, and idle clients."""
         while True:
             await trio.sleep(LATE_S)
             for session in self._sessions.values():
                 session.direct.end_late(session.driver.clock() - int(REQUEST_S * 1000), trio.TooSlowError())
+            self._end_idle()
 
     # --- Methods --------------------------------------------------------------------------------------
 
@@ -370,9 +408,6 @@ class Gateway:
             ("Lease/LeaseRevoke", "LeaseRevoke", "LeaseRevoke", _of_space(leases.revoke)),
             ("Lease/LeaseTimeToLive", "LeaseTimeToLive", "LeaseTimeToLive", _of_space(leases.time_to_live)),
             ("Lease/LeaseLeases", "LeaseLeases", "LeaseLeases", _of_space(leases.leases)),
-            ("Cluster/MemberList", "MemberList", "MemberList", _of_space(cluster.members)),
-            ("Maintenance/Status", "Status", "Status", _of_space(cluster.status)),
-            ("Maintenance/Alarm", "Alarm", "Alarm", _of_space(cluster.alarm)),
             ("Maintenance/Defragment", "Defragment", "Defragment", _of_space(cluster.defragment)),
             ("Maintenance/Hash", "Hash", "Hash", _of_space(cluster.hash_of_all)),
             ("Maintenance/HashKV", "HashKV", "HashKV", _of_space(cluster.hash_of_keys)),
@@ -386,23 +421,25 @@ class Gateway:
             ("v3electionpb.Election/Resign", _of_queues("resign")),
         ):  # fmt: skip
             name = path.rpartition("/")[2]
-            found[f"/{path}".encode()] = self._served(name, name, method)
+            found[f"/{path}".encode()] = self._served(name, name, method, waits=name in ("Lock", "Campaign"))
+        found[b"/etcdserverpb.Cluster/MemberList"] = self._members
+        found[b"/etcdserverpb.Maintenance/Status"] = self._status
+        found[b"/etcdserverpb.Maintenance/Alarm"] = self._alarm
+        found[b"/grpc.health.v1.Health/Check"] = self._probes.check
         found[b"/etcdserverpb.Auth/Authenticate"] = self._authenticate
         found[b"/etcdserverpb.Auth/AuthStatus"] = self._tell_auth
         return found
 
-    def _served(self, request: str, response: str, method: Method) -> Unary:
+    def _served(self, request: str, response: str, method: Method, *, waits: bool = False) -> Unary:
+        """``waits``: the call may wait for long, so it ends when its caller may not read any more."""
         asked, told = f"{request}Request", f"{response}Response"
 
         async def serve(peer: Peer, data: bytes) -> bytes:
-            try:
-                message = decode(asked, data)
-            except Malformed as error:
-                text = f"grpc: error unmarshalling request: {error}"
-                raise Failure(Status.INTERNAL, text) from None
+            message = request_of(asked, data)
             async with self._session(peer) as session:
-                answer = await method(session, message)
-                return answer if isinstance(answer, bytes) else encode(told, answer)
+                with self._rights.kept(await self._logins.caller(peer)) if waits else nullcontext():
+                    answer = await method(session, message)
+            return answer if isinstance(answer, bytes) else encode(told, answer)
 
         return serve
 
@@ -411,13 +448,15 @@ class Gateway:
             b"/etcdserverpb.Watch/Watch": self._watch,
             b"/etcdserverpb.Lease/LeaseKeepAlive": self._keep_alive,
             b"/v3electionpb.Election/Observe": self._observe,
+            b"/etcdserverpb.Maintenance/Snapshot": self._snapshot,
+            b"/grpc.health.v1.Health/Watch": self._probes.watch,
         }
 
     @asynccontextmanager
     async def _stream(self, exchange: Exchange) -> AsyncIterator[_Session]:
-        """The same for a stream, which ends when the caller may not read any more."""
-        async with self._session(exchange.peer) as session:
-            with self._rights.kept(await self._caller(exchange.peer)):
+        """The caller's session for a stream, which ends when the caller may not read any more."""
+        async with self._session(exchange.peer, is_stream=True) as session:
+            with self._rights.kept(await self._logins.caller(exchange.peer)):
                 yield session
 
     async def _watch(self, exchange: Exchange) -> None:
@@ -432,41 +471,73 @@ class Gateway:
         async with self._stream(exchange) as session:
             await session.queues.observe(exchange)
 
+    async def _snapshot(self, exchange: Exchange) -> None:
+        """``Snapshot``: it has everything of the cluster, so only administrators of the cluster get it."""
+        await self._logins.caller(exchange.peer)
+        await self._until_ready(is_stream=False)
+        caller = await self._logins.caller(exchange.peer)
+        if not self._rights.is_administrator(caller, of_cluster=True):
+            raise self._logins.denied(caller, "backup", "cluster", "the right admin for everything")
+        name = f"etcd client at {caller.address}, saving a backup"
+        with self._rights.kept(caller):
+            await self._snapshots.send(
+                exchange, partial(attach, [self._address], partial(self._dial, caller), name=name)
+            )
+
+    async def _alarm(self, peer: Peer, data: bytes) -> bytes:
+        """``Alarm``: only administrators of the key space raise and disarm them."""
+        request = request_of("AlarmRequest", data)
+        async with self._session(peer) as session:
+            if request.action == GET:
+                return encode("AlarmResponse", await self._alarms.listed(session.space, request))
+            caller = await self._logins.caller(peer)
+            operation = "alarm-raise" if request.action == ACTIVATE else "alarm-disarm"
+            if not self._rights.is_administrator(caller, of_cluster=False):
+                raise self._logins.denied(caller, operation, NAME, "the right admin for the key space")
+            answer = await self._alarms.change(session.space, request)
+            for alarm in answer["alarms"]:
+                target = f"{Alarm(alarm['memberID'], alarm['alarm'])}in the namespace {self._namespace!r}"
+                self._audit.note(caller, operation, target, Outcome.DONE)
+            return encode("AlarmResponse", answer)
+
+    async def _members(self, peer: Peer, data: bytes) -> bytes:
+        """``MemberList``: needs no other node, unless the caller asks for a linearizable answer."""
+        if request_of("MemberListRequest", data).linearizable:
+            async with self._session(peer) as session:
+                header = session.space.header((await session.space.state()).revision)
+        else:
+            await self._logins.reader(peer)
+            header = self._header(0)
+        return encode("MemberListResponse", {"header": header, "members": list(self._cluster.members())})
+
+    async def _status(self, peer: Peer, data: bytes) -> bytes:
+        """``Status``: needs no other node."""
+        await self._logins.reader(peer)
+        header = self._header(self._view.known().revision)
+        return encode("StatusResponse", {"header": header, **self._cluster.status()})
+
     async def _authenticate(self, peer: Peer, data: bytes) -> bytes:
         """``Authenticate``: the password is a token of the user, which then identifies each call."""
-        request = decode("AuthenticateRequest", data)
-        if not self._authenticator.access().is_on:
-            raise refusal(AUTH_NOT_ENABLED)
-        token = await self._authenticator.check(request.password)
-        if token is None or token.user != request.name:
-            raise self._refused(peer, AUTH_FAILED, request.name)
-        caller = await self._caller(peer._replace(token=request.password))
-        header = await self._header(tells_revision=not self._rights.denial(caller))
+        request = request_of("AuthenticateRequest", data)
+        if self._node.engine.cluster is None:  # The node does not know yet whether access control is on.
+            await self._until_ready(is_stream=False)
+        caller = await self._logins.log_in(peer, request.name, request.password)
+        header = self._header(0 if self._rights.denial(caller) else self._view.known().revision)
         return encode("AuthenticateResponse", {"header": header, "token": request.password})
 
     async def _tell_auth(self, peer: Peer, data: bytes) -> bytes:
         """``AuthStatus``: answers everybody, and so does not tell the revision."""
-        header = await self._header(tells_revision=False)
-        answer = {"header": header, "enabled": self._authenticator.access().is_on, "authRevision": 1}
+        await self._until_ready(is_stream=False)
+        answer = {"header": self._header(0), "enabled": self._logins.are_needed, "authRevision": 1}
         return encode("AuthStatusResponse", answer)
 
-    async def _header(self, *, tells_revision: bool) -> bytes:
-        """The header of an answer to a caller without a session."""
-        await self._ready.wait()
-        if self._own is None:
-            raise Failure(Status.UNAVAILABLE, STOPPED)
-        return self._own.header((await self._own.state()).revision if tells_revision else 0)
-
-    def _plain(self, target: str) -> tuple[int, bytes] | None:
-        """What programs ask by plain HTTP."""
-        path = target.partition("?")[0]
-        if path == "/version":
-            return 200, f'{{"etcdserver":"{VERSION}","etcdcluster":"3.5.0"}}'.encode()
-        if path == "/health":
-            if self._ready.is_set() and self._cluster.has_leader():
-                return 200, b'{"health":"true","reason":""}'
-            return 503, b'{"health":"false","reason":"RAFT NO LEADER"}'
-        return None
+    def _header(self, revision: int) -> bytes:
+        """The header of an answer from this node alone. Raises Failure before the cluster has formed."""
+        if self._node.engine.shard_map is None:
+            raise no_leader()
+        cluster, number, term = self._member()
+        fields = {"cluster_id": cluster, "member_id": number, "revision": revision, "raft_term": term}
+        return encode("ResponseHeader", fields)
 
 
 def _of_space(function: Callable[[KeySpace, Message], Awaitable[Fields | bytes]]) -> Method:

@@ -45,6 +45,7 @@ _PATHS: Final = """
 /v3/maintenance/defragment    etcdserverpb.Maintenance/Defragment  Defragment
 /v3/maintenance/hash          etcdserverpb.Maintenance/Hash        Hash
 /v3/maintenance/hashkv        etcdserverpb.Maintenance/HashKV      HashKV
+/v3/maintenance/snapshot      etcdserverpb.Maintenance/Snapshot    Snapshot
 /v3/auth/authenticate         etcdserverpb.Auth/Authenticate       Authenticate
 /v3/auth/status               etcdserverpb.Auth/AuthStatus         AuthStatus
 /v3/lock/lock                 v3lockpb.Lock/Lock                   Lock

@@ -1,7 +1,8 @@
 """The messages of etcd's interface, version 3, for Google's ``protobuf``.
 
-Names and numbers are those of etcd's ``rpc.proto``, ``kv.proto``, ``v3lock.proto`` and ``v3election.proto``.
-Unknown fields are skipped, as the format demands, so newer clients are served.
+Names and numbers are those of etcd's ``rpc.proto``, ``kv.proto``, ``v3lock.proto`` and ``v3election.proto``,
+and of gRPC's ``health.proto``. Unknown fields are skipped, as the format demands, so newer clients are
+served.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ from typing import Any, Final, NamedTuple
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
+from quorate.router.grpc.status import Status
+from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.varints import Malformed as Malformed
 
 Message = Any
@@ -78,6 +81,8 @@ HashRequest:
 HashResponse: header ResponseHeader 1, hash uint32 2
 HashKVRequest: revision int 1
 HashKVResponse: header ResponseHeader 1, hash uint32 2, compact_revision int 3
+SnapshotRequest:
+SnapshotResponse: header ResponseHeader 1, remaining_bytes uint 2, blob bytes 3
 AuthStatusRequest:
 AuthStatusResponse: header ResponseHeader 1, enabled bool 2, authRevision uint 3
 AuthenticateRequest: name text 1, password text 2
@@ -96,6 +101,9 @@ ResignRequest: leader LeaderKey 1
 ResignResponse: header ResponseHeader 1
 ProclaimRequest: leader LeaderKey 1, value bytes 2
 ProclaimResponse: header ResponseHeader 1
+
+HealthCheckRequest: service text 1
+HealthCheckResponse: status uint32 1
 """
 """One message on each line: its fields with their types and numbers. An asterisk marks a list."""
 
@@ -188,3 +196,11 @@ def decode(kind: str, data: bytes) -> Message:
         return CLASSES[kind].FromString(data)
     except DecodeError as error:
         raise Malformed(str(error)) from None
+
+
+def request_of(kind: str, data: bytes) -> Message:
+    """Decodes a client's message. Raises Failure."""
+    try:
+        return decode(kind, data)
+    except Malformed as error:
+        raise Failure(Status.INTERNAL, f"grpc: error unmarshalling request: {error}") from None

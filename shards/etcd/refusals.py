@@ -19,6 +19,7 @@ from quorate.primitives.errors import (
     TooLarge,
     UpgradeNeeded,
 )
+from quorate.primitives.etcd_alarms import CORRUPT_TEXT
 from quorate.primitives.etcd_steps import Refusal
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd.calls import Failure
@@ -38,7 +39,7 @@ _CODES: Final = {
     Refusal.LEASE_EXISTS: Status.FAILED_PRECONDITION, AUTH_NOT_ENABLED: Status.FAILED_PRECONDITION,
     BAD_TOKEN: Status.UNAUTHENTICATED, PERMISSION_DENIED: Status.PERMISSION_DENIED,
     NO_SPACE: Status.RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS: Status.RESOURCE_EXHAUSTED,
-    TIMED_OUT: Status.UNAVAILABLE,
+    TIMED_OUT: Status.UNAVAILABLE, CORRUPT_TEXT: Status.DATA_LOSS,
 }  # fmt: skip
 """Those that are not INVALID_ARGUMENT."""
 

@@ -70,6 +70,18 @@ class Rights:
         right = right_for(grants or (), self._namespace, EtcdMachine.TYPE, NAME)
         return "" if right >= Right.READ else PERMISSION_DENIED
 
+    def is_administrator(self, caller: Caller, *, of_cluster: bool) -> bool:
+        """Whether the caller has the right admin for the key space, or for everything."""
+        access = self._authenticator.access()
+        if self.denial(caller):
+            return False
+        if caller.is_trusted or not access.is_on:
+            return True
+        if of_cluster:
+            return access.is_administrator(caller.user)
+        grants = access.grants_of(caller.user) or ()
+        return right_for(grants, self._namespace, EtcdMachine.TYPE, NAME) >= Right.ADMIN
+
     @contextmanager
     def kept(self, caller: Caller) -> Iterator[None]:
         """A block that serves a stream. It ends, and Failure is raised, when the caller loses the right."""
@@ -81,7 +93,7 @@ class Rights:
             finally:
                 del self._streams[scope]
         if scope.cancelled_caught:
-            self.check(caller)
+            raise refusal(self.denial(caller) or PERMISSION_DENIED)  # The right may be back by now.
 
     async def run(self) -> None:
         """Ends streams whose right is lost, until cancelled."""

@@ -10,7 +10,6 @@ Cluster/MemberAdd          /v3/cluster/member/add               member add      
 Cluster/MemberRemove       /v3/cluster/member/remove            member remove      removing a member
 Cluster/MemberUpdate       /v3/cluster/member/update            serve --peer       changing a member's address
 Cluster/MemberPromote      /v3/cluster/member/promote           member ls          promoting a member
-Maintenance/Snapshot       /v3/maintenance/snapshot             snapshot save      a snapshot
 Maintenance/MoveLeader     /v3/maintenance/transfer-leadership  group move-leader  moving the leader
 Maintenance/Downgrade      /v3/maintenance/downgrade            cluster upgrade    a downgrade
 Auth/AuthEnable            /v3/auth/enable                      access on          access control

@@ -538,6 +538,8 @@ class ClientServer:
     def _identified(self, authenticator: Authenticator, caller: Caller, text: str) -> Caller:
         """The caller with the user of the token. Raises :class:`_Denied` if there is no such user, and access
         control is on or the client has no certificate either."""
+        if caller.token:  # The port for etcd has checked it, and the engine looks whether it is still valid.
+            return caller
         access, token = authenticator.access(), authenticator.recall(text) if text else None
         if token is not None:
             return caller._replace(user=token.user, token=token.id, is_trusted=False)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from quorate.primitives.errors import MachineMissing, QuorateError
 from quorate.router.certificates import CertificateError, Credentials, Tls
@@ -16,6 +16,8 @@ from quorate.shards.process.certificate import NodeCertificateCheck
 Address = tuple[str, int]
 """Host name or IP address, and port."""
 TlsVersion = Literal["1.2", "1.3"]
+BackupStream = Callable[[Any, Callable[[bytes], Awaitable[None]]], Awaitable[bytes]]
+"""Reads a backup through a client, and hands it to a function in parts. Returns the hash that ends it."""
 SALT_VARIABLE: Final = "QUORATE_SALT"
 """The environment variable with the salt of a new cluster, so that tests can repeat where names lie."""
 
@@ -65,6 +67,8 @@ class EtcdSettings:
     """Revisions are compacted when they have been out of date for so long. None: not by age."""
     compact_revisions: int | None = None
     """Revisions are compacted when so many have followed. None: not by number."""
+    stream_backup: BackupStream | None = field(default=None, compare=False)
+    """Answers ``etcdctl snapshot save``: nodes do not know the format of backups. None: it is refused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +93,7 @@ class NodeConfig:
     """Address of the HTTP port for operators. None: there is no such port."""
     etcd: tuple[tuple[Address, str], ...] = ()
     """Addresses for clients of etcd, each with the namespace whose key space it serves."""
-    etcd_settings: EtcdSettings = EtcdSettings()
+    etcd_settings: EtcdSettings = field(default_factory=EtcdSettings)
     health: Address | None = None
     """Address of an HTTP port with health checks only, never encrypted. None: there is no such port."""
     spare: bool = False

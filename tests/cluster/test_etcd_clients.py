@@ -80,7 +80,7 @@ def test_each_node_tells_the_term_of_the_key_spaces_group(nodes: Nodes) -> None:
 
 
 def test_what_only_quorate_can_do_is_refused_with_its_command(nodes: Nodes) -> None:
-    for path, command in (("cluster/member/add", "member add"), ("maintenance/snapshot", "snapshot save")):
+    for path, command in (("cluster/member/add", "member add"), ("auth/enable", "access on")):
         with pytest.raises(urllib.error.HTTPError) as refused:
             urllib.request.urlopen(f"http://{nodes.address('n1')}/v3/{path}", b"{}", timeout=GUARD_S)
         assert refused.value.code == 501

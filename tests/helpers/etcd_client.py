@@ -13,6 +13,7 @@ PATHS = {
     "Put": "etcdserverpb.KV", "Range": "etcdserverpb.KV", "DeleteRange": "etcdserverpb.KV",
     "Txn": "etcdserverpb.KV", "LeaseGrant": "etcdserverpb.Lease", "LeaseRevoke": "etcdserverpb.Lease",
     "Status": "etcdserverpb.Maintenance", "MemberList": "etcdserverpb.Cluster",
+    "Alarm": "etcdserverpb.Maintenance",
     "Authenticate": "etcdserverpb.Auth", "Lock": "v3lockpb.Lock", "Unlock": "v3lockpb.Lock",
     "Campaign": "v3electionpb.Election", "Proclaim": "v3electionpb.Election",
 }  # fmt: skip

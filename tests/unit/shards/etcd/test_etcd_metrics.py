@@ -13,7 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 import quorate
 import quorate.blocking
 from tests.helpers.devprocess import free_port
-from tests.helpers.etcd_client import EtcdClient, Refused
+from tests.helpers.etcd_client import EtcdClient
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -44,16 +44,12 @@ def test_connections_watches_and_refusals_are_counted_for_each_address(tmp_path:
         with EtcdClient(address, GUARD_S) as one, EtcdClient(address, GUARD_S, token="wrong") as two:
             for key in (b"a", b"b"):
                 one.watch(key)
-            with pytest.raises(Refused, match="invalid auth token"):
-                two.ask("Range", key=b"a")
+            two.ask("Range", key=b"a")  # Without access control, tokens are ignored.
             with pytest.raises(ConnectionError), EtcdClient(address, GUARD_S) as three:
                 three.ask("Range", key=b"a")
             found = metrics(port + 50, address)
             assert found["connections_max"] == unused["connections_max"] > 2
-            assert found == unused | {
-                "connections": 2, "connections_refused_total": 1, "calls_unauthenticated_total": 1,
-                "watches": 2,
-            }  # fmt: skip
+            assert found == unused | {"connections": 2, "connections_refused_total": 1, "watches": 2}
             assert metrics(port + 50, other) == unused
         while metrics(port + 50, address)["connections"]:
             pass

@@ -1,0 +1,42 @@
+"""Writes a backup as a stream, in the form that ``etcdctl snapshot save`` expects of a server."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+from collections.abc import Awaitable, Callable
+
+import trio
+
+from quorate.ops.backups.archive import BackupWriter, padding
+from quorate.ops.backups.saving import Saving
+from quorate.ops.exits import Failure
+from quorate.primitives.errors import Unavailable
+from quorate.router.client.client import Client
+
+
+async def stream_backup(client: Client, send: Callable[[bytes], Awaitable[None]]) -> bytes:
+    """Hands a backup to ``send``, and reads on only when that returns. Returns the hash that must follow.
+    Raises QuorateError."""
+    buffer, digest = io.BytesIO(), hashlib.sha256()
+    writer = BackupWriter(buffer)
+
+    def written(write: Callable[[], object]) -> bytes:
+        write()
+        data = buffer.getvalue()
+        buffer.seek(0)
+        buffer.truncate()
+        digest.update(data)
+        return data
+
+    async def add(kind: int, content: bytes) -> None:
+        # The node goes on while a thread compresses.
+        await send(await trio.to_thread.run_sync(written, lambda: writer.add(kind, content)))
+
+    try:
+        await Saving(client, add, lambda _: None).run()
+    except Failure as failure:
+        raise Unavailable(f"the backup failed: {failure}") from None
+    writer.end()
+    await send(written(lambda: buffer.write(padding(writer.written_bytes))))
+    return digest.digest()
