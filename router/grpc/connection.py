@@ -101,6 +101,9 @@ SMALL_BYTES: Final = 4096
 """Messages up to this size pass however much a connection holds."""
 UNSENT_BYTES_MAX: Final = 16 << 20
 """If more than this waits for the client, reads are made again later, and their answers are not kept."""
+CROWDED_BYTES: Final = 128 << 20
+CROWDED_CALLS: Final = 64
+"""If more than both wait for the client, streams should send no more. A few calls never cause that."""
 TOO_MANY_REQUESTS: Final = "etcdserver: too many requests"
 READY_BYTES: Final = 256 * 1024
 """About the most that :meth:`Connection.take` returns at a time."""
@@ -326,6 +329,13 @@ class Connection:
     def queued_bytes(self) -> int:
         """How many bytes were not returned by :meth:`take` yet."""
         return self._ready + self._unsent
+
+    @property
+    def crowded_bytes(self) -> int:
+        """How many bytes wait for the client, if many calls together have too much; else 0."""
+        if self._unsent > CROWDED_BYTES and len(self._waiting) + len(self._stuck) > CROWDED_CALLS:
+            return self._unsent
+        return 0
 
     @property
     def ready_bytes(self) -> int:

@@ -68,9 +68,9 @@ class Backlog:
 
     async def _writable(self, size: int) -> None:
         """Waits until an answer of this size may be sent."""
-        if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
-            await self._exchange.drained()
         await self._slices.spend(1 + size // STEP_BYTES)
+        if self._exchange.unsent_bytes > UNREAD_BYTES_MAX:  # Last, since other streams may take the room.
+            await self._exchange.drained()
 
     def close(self) -> None:
         """Drops everything. The nursery must have ended."""

@@ -9,6 +9,7 @@ import trio
 
 from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
+from quorate.shards.etcd.lanes import Lanes
 from quorate.shards.etcd.link import Link
 from quorate.shards.etcd.methods import Drain, Pace
 from quorate.shards.etcd.refusals import STOPPED
@@ -18,10 +19,11 @@ from quorate.shards.etcd.weights import check_parts
 class GrpcExchange:
     """An :class:`~quorate.shards.etcd.methods.Exchange` over gRPC."""
 
-    def __init__(self, link: Link, call: Call) -> None:
+    def __init__(self, link: Link, call: Call, lanes: Lanes) -> None:
         self.peer: Final = link.peer(call)
         self.call: Final = call
         self._link: Final = link
+        self._lanes: Final = lanes
         self._received: Final[deque[bytes]] = deque()
         self._has_ended = False
         self._more: Final = trio.lowlevel.ParkingLot()
@@ -50,11 +52,12 @@ class GrpcExchange:
     @property
     def unsent_bytes(self) -> int:
         """How much the client does not take yet."""
-        return self.call.unsent_bytes
+        return self._lanes.crowding_bytes(self.call) or self.call.unsent_bytes
 
     async def drained(self) -> None:
         """Waits until the client has taken everything."""
-        await self._drain.wait(self)
+        await self._drain.wait(lambda: self.call.unsent_bytes)
+        await self._lanes.room(self.call)
 
     def take(self, message: bytes | None, is_end: bool) -> None:
         """Takes what the client has sent."""

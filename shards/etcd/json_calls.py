@@ -87,9 +87,10 @@ _BATCH_BYTES: Final = 32 * 1024
 class _JsonExchange:
     """A call in which both sides may send many messages, each as an object of JSON."""
 
-    def __init__(self, request: PlainRequest, method: _Method, first: bytes | None) -> None:
+    def __init__(self, request: PlainRequest, lanes: Lanes, method: _Method, first: bytes | None) -> None:
         self.peer: Final = request.peer
         self._request: Final = request
+        self._lanes: Final = lanes
         self._method: Final = method
         self._first = first
         self._pace: Final = Pace()
@@ -111,10 +112,14 @@ class _JsonExchange:
 
     @property
     def unsent_bytes(self) -> int:
+        return self._lanes.crowding_bytes(self._request.call) or self._own_bytes()
+
+    def _own_bytes(self) -> int:
         return self._unwritten_bytes + self._request.call.unsent_bytes
 
     async def drained(self) -> None:
-        await self._drain.wait(self)
+        await self._drain.wait(self._own_bytes)
+        await self._lanes.room(self._request.call)
 
     def close(self) -> None:
         """No more messages are sent."""
@@ -158,7 +163,8 @@ class JsonCalls:
             _refuse(request, failure)
             return
         if streaming is not None:
-            await _converse(request, f"the call {path}", _JsonExchange(request, method, first), streaming)
+            exchange = _JsonExchange(request, lanes, method, first)
+            await _converse(request, f"the call {path}", exchange, streaming)
             return
         await request.skip_rest()
         with Contained(f"the call {path}", partial(_refuse, request, Failure(Status.INTERNAL, FAILED))):

@@ -2,7 +2,9 @@
 
 A call whose answer may be large holds a place from its beginning until its client has taken the answer. Calls
 that find no place wait, in their order. So a client that reads gets answers of any size and number, and one
-that does not read makes the node keep only a few. All other calls pass, also while these wait."""
+that does not read makes the node keep only a few. All other calls pass, also while these wait.
+
+Streams pace themselves. If many of them together have too much unread, they all wait for room."""
 
 from __future__ import annotations
 
@@ -11,6 +13,9 @@ from typing import Final
 
 import trio
 
+from quorate.router.grpc.connection import Call
+from quorate.shards.etcd.link import Link
+from quorate.shards.etcd.methods import Drain
 from quorate.shards.etcd.weights import Weight
 
 FEW_ENTRIES: Final = 4
@@ -19,6 +24,8 @@ NARROW_PLACES: Final = 256
 WIDE_PLACES: Final = 16
 """For those that may have more."""
 _FREE: Final = nullcontext()
+_RENEWALS: Final = (b"/LeaseKeepAlive", b"/lease/keepalive")
+"""How the paths of the streams end that never wait for others: leases would end."""
 
 
 class _Lane:
@@ -43,8 +50,24 @@ class _Lane:
 class Lanes:
     """Those of one connection. Reads that need no leader have their own, so that an outage stops none."""
 
-    def __init__(self) -> None:
+    def __init__(self, link: Link) -> None:
+        self._link: Final = link
         self._lanes: Final[dict[tuple[int, bool], _Lane]] = {}
+        self._room: Final = Drain()
+
+    def crowding_bytes(self, call: Call) -> int:
+        """How much the client has left unread, if a stream has to wait for that; else 0."""
+        crowded = self._link.connection.crowded_bytes
+        return crowded if crowded and not call.path.endswith(_RENEWALS) else 0
+
+    async def room(self, call: Call) -> None:
+        """Waits until a stream may send again."""
+        if self.crowding_bytes(call):
+            await self._room.wait(self._watch_crowd)
+
+    def _watch_crowd(self) -> int:
+        self._link.room = self._room.wake
+        return self._link.connection.crowded_bytes
 
     async def enter(self, path: bytes, message: bytes) -> AbstractContextManager[None]:
         """Waits until a call may begin. Returns its place, for a ``with`` block that follows at once. Raises

@@ -77,7 +77,7 @@ class Link:
 
     __slots__ = (
         "_direct", "_http", "_is_sending", "_peer", "_plain", "_tasks", "connection", "is_draining",
-        "is_leaving", "is_paused", "seen_s", "sent_bytes", "wire",
+        "is_leaving", "is_paused", "room", "seen_s", "sent_bytes", "wire",
     )  # fmt: skip
 
     def __init__(
@@ -100,6 +100,8 @@ class Link:
         """Whether a task waits for the client to read."""
         self.is_paused = False
         """Whether the client's requests are left unread for now."""
+        self.room: Callable[[], object] | None = None
+        """Is called once, when the connection is not crowded any more."""
         self.sent_bytes = 0
         """How much was given to ``wire``."""
         self.is_leaving = False
@@ -259,6 +261,10 @@ class Link:
                 break
         else:
             self._wait_for_reader()
+        room = self.room
+        if room is not None and not self.connection.crowded_bytes:
+            self.room = None
+            room()
         if self.is_paused and (wire.is_lost or not self._is_full()):
             self.is_paused = False
             self._tasks.resume(self)

@@ -32,16 +32,11 @@ class Exchange(Protocol):
 
     @property
     def unsent_bytes(self) -> int:
-        """How much the client does not take yet."""
+        """How much the client does not take yet: of this call, and of all others if they crowd it out."""
 
     async def drained(self) -> None:
         """Waits until the client has taken everything. Call this before sending more than a little. Any
         number of tasks may wait: they go on one at a time, in the order in which they came."""
-
-
-class _Sent(Protocol):
-    @property
-    def unsent_bytes(self) -> int: ...
 
 
 class Drain:
@@ -51,11 +46,11 @@ class Drain:
         self._turn: Final = trio.Lock()
         self._first: Final = trio.lowlevel.ParkingLot()
 
-    async def wait(self, sent: _Sent) -> None:
+    async def wait(self, unsent_bytes: Callable[[], int]) -> None:
         """See :meth:`Exchange.drained`."""
-        if sent.unsent_bytes or self._turn.locked():
+        if unsent_bytes() or self._turn.locked():
             async with self._turn:
-                if sent.unsent_bytes:
+                if unsent_bytes():
                     await self._first.park()
 
     def wake(self) -> None:

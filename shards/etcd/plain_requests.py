@@ -84,7 +84,7 @@ class PlainRequest:
 
     async def drained(self) -> None:
         """Waits until the client has taken everything."""
-        await self._drain.wait(self.call)
+        await self._drain.wait(lambda: self.call.unsent_bytes)
 
     def end(self) -> None:
         """Ends the answer."""

@@ -63,7 +63,7 @@ class _Client:
         self.address: Final = address
         self.user: Final = user
         self.session: Final = session
-        self.lanes: Final = Lanes()
+        self.lanes: Final = Lanes(link)
 
 
 @uninterrupted
@@ -191,7 +191,7 @@ class Port:
         if unary is not None and message is not None:
             self._start(self._run, link, call, partial(self._answer, client, call, unary, message))
         elif streaming is not None:
-            exchange = GrpcExchange(link, call)
+            exchange = GrpcExchange(link, call, client.lanes)
             exchange.take(message, is_end)
             self._start(self._run, link, call, partial(self._converse, exchange, link, streaming))
         elif unary is not None or call.path in self._direct:
@@ -250,7 +250,7 @@ class Port:
                 drain = Drain()
                 call.drained = drain.wake
                 link.flush()
-                await drain.wait(call)
+                await drain.wait(lambda: call.unsent_bytes)
 
     @staticmethod
     async def _converse(exchange: GrpcExchange, link: Link, streaming: Streaming) -> None:

@@ -187,7 +187,7 @@ class Client:
             self.unsent_max = max(self.unsent_max, self.unsent_bytes)
 
     async def drained(self) -> None:
-        await self._drain.wait(self)
+        await self._drain.wait(lambda: self.unsent_bytes)
 
     def read(self, *, goes_on: bool = True) -> None:
         """Takes what was sent so far."""

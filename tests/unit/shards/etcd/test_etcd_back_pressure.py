@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.etcd_steps import Refusal
-from quorate.router.grpc.connection import UNSENT_BYTES_MAX, Call
+from quorate.router.grpc.connection import CROWDED_BYTES, CROWDED_CALLS, UNSENT_BYTES_MAX, Call
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.calls import Failure, Peer
@@ -173,6 +173,28 @@ async def test_a_stream_that_is_not_read_takes_no_further_requests() -> None:
         assert taken * 5000 < 2 * UNREAD_BYTES_MAX
         await read_all(dialed, [stream], 5000)
         assert taken == 600
+
+
+async def test_streams_wait_while_many_have_too_much_unread_but_renewals_go_on() -> None:
+    large, renew = bytes(CROWDED_BYTES // CROWDED_CALLS), b"/etcdserverpb.Lease/LeaseKeepAlive"
+
+    async def answer(exchange: Exchange) -> None:
+        is_large = await exchange.receive()
+        await exchange.drained()
+        exchange.send(large if is_large else b"small")
+
+    async with serving(unary={RANGE: Ranges().range}, streaming={WATCH: answer, renew: answer}) as stage:
+        dialed = await stage.dial(holding_back())
+        stuck = [dialed.client.call(WATCH.decode(), b"large") for _ in range(2 * CROWDED_CALLS)]
+        await round_trip(dialed)
+        (link,) = stage.port._open
+        assert link.connection.queued_bytes <= CROWDED_BYTES + 2 * len(large)
+        later = [dialed.client.call(WATCH.decode(), b"") for _ in range(3)]
+        await read_all(dialed, [dialed.client.call(renew.decode(), b"")], 5)
+        assert not any(dialed.client.replies[stream].headers for stream in later)
+        for stream in stuck:
+            dialed.client.http.reset_stream(stream)
+        await read_all(dialed, later, 5)
 
 
 async def test_a_malformed_message_ends_only_its_stream_and_is_no_fault_of_the_node() -> None:
