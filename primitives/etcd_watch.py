@@ -16,8 +16,10 @@ from quorate.primitives.etcd_steps import (
     REMOVED_PART,
     EtcdEntry,
     EtcdFlag,
+    EtcdRange,
     decode_entries,
 )
+from quorate.primitives.etcd_steps import KEY_BYTES_MAX as ETCD_KEY_BYTES_MAX
 from quorate.primitives.handle import ClientPort
 from quorate.primitives.kv_versions import RANGE_REMOVED
 from quorate.primitives.limits import KEY_BYTES_MAX
@@ -138,6 +140,19 @@ class EtcdChanges:
     def _wants(self, key: bytes) -> bool:
         return key.startswith(self._filter) if self._is_prefix else key == self._filter
 
+    def _watched(self, removed: EtcdRange) -> EtcdRange | None:
+        """The part of a range that is watched; None if there is none."""
+        start, end = max(removed.key, self._filter), removed.range_end
+        if not self._wants(start) or len(start) > ETCD_KEY_BYTES_MAX or b"\x00" != end <= start:
+            return None
+        if not self._is_prefix:
+            return removed._replace(key=start, range_end=b"")
+        stem = self._filter.rstrip(b"\xff")
+        if stem:
+            behind = stem[:-1] + bytes((stem[-1] + 1,))
+            end = behind if end == b"\x00" else min(end, behind)
+        return removed._replace(key=start, range_end=end)
+
     async def _read_removed(self, event: StreamEvent) -> None:
         """Reads the entries of a removed range that are watched, and adds an event for each."""
         revision: int = HEAD.unpack_from(event.value)[0]
@@ -145,8 +160,8 @@ class EtcdChanges:
         asked = removed_range(event.value, flags)
         gone = event.value[: HEAD.size]
         found: list[StreamEvent] = []
-        entries = EtcdEntries(self._port, self._ref, asked, is_kept=True)
-        listed = [entry async for entry in entries if self._wants(entry.key)]
+        entries = EtcdEntries(self._port, self._ref, self._watched(asked), is_kept=True)
+        listed = [entry async for entry in entries]
         put = self._earlier.remove(asked)  # Not before the last wait: a cancelled call is repeated.
         for entry in [*(entry for entry in listed if self._earlier.has_left(entry.key)), *put]:
             key = entry.key

@@ -16,11 +16,9 @@ import trio
 from quorate.shards.etcd.changes import PIECE_BYTES, Batch, Load, encode_events
 from quorate.shards.etcd.feed import Feed
 from quorate.shards.etcd.messages import encode
-from quorate.shards.etcd.methods import Exchange
+from quorate.shards.etcd.methods import UNREAD_BYTES_MAX, Exchange
 from quorate.shards.etcd.slices import STEP_BYTES
 
-UNREAD_BYTES_MAX: Final = 1 << 20
-"""While a client has left so much unread, further answers wait in the backlog."""
 BACKLOG_BYTES_MAX: Final = 32 << 20
 """A backlog with so much, besides the revision that is being sent, takes no further revision."""
 ALL_BYTES_MAX: Final = 256 << 20

@@ -14,12 +14,11 @@ from typing import Final
 import trio
 
 from quorate.primitives.etcd_steps import EtcdEntry, EtcdFlag, EtcdRange
-from quorate.shards.etcd.backlog import UNREAD_BYTES_MAX
 from quorate.shards.etcd.changes import Batch
 from quorate.shards.etcd.cursors import Follower
 from quorate.shards.etcd.feed import Feed, patiently
 from quorate.shards.etcd.messages import encode
-from quorate.shards.etcd.methods import Exchange
+from quorate.shards.etcd.methods import UNREAD_BYTES_MAX, Exchange
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.translation import encode_entry
 
@@ -116,7 +115,7 @@ class _Line(_Candidates):
         await self._know(space, created)
         if self._is_turn(created):
             return self._revision
-        with self._feed.crowd.waiter(len(self.start)):
+        with self._feed.source.needed(), self._feed.crowd.waiter(len(self.start)):
             lot = trio.lowlevel.ParkingLot()
             waiter = created, next(self._serial), lot
             insort(self._waiting, waiter)
@@ -142,8 +141,8 @@ class Lines:
 
     async def wait(self, space: KeySpace, name: bytes, created: int) -> int:
         """Waits until no key below the name is older than the revision ``created``, also while the cluster
-        has no leader. Returns a revision at which that was so. Raises Failure if too many calls wait, or if
-        the caller, who uses ``space``, may not read."""
+        has no leader. Returns a revision at which that was so. Raises Failure if too many calls wait, if this
+        node cannot get events, or if the caller, who uses ``space``, may not read."""
         line = self._lines.get(name)
         if line is None:
             line = self._lines[name] = _Line(name, self.feed)
@@ -191,13 +190,14 @@ class Observer(_Candidates):
         """Serves the client until cancelled. Raises Failure like :meth:`Lines.wait`."""
         self._feed.crowd.add_watch(len(self.start))
         try:
-            while True:
-                if not self._revision:
-                    await self._read(space)
-                    self._tell()
-                self._follow()
-                await self._following.park()
-                await self._exchange.drained()
+            with self._feed.source.needed():
+                while True:
+                    if not self._revision:
+                        await self._read(space)
+                        self._tell()
+                    self._follow()
+                    await self._following.park()
+                    await self._exchange.drained()
         finally:
             self._feed.leave(self)
             self._feed.crowd.remove_watch(len(self.start))

@@ -24,6 +24,7 @@ from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.cursors import Cursor, Follower
 from quorate.shards.etcd.refusals import refusal
 from quorate.shards.etcd.slices import Slices
+from quorate.shards.etcd.source import Source
 from quorate.shards.etcd.space import FIRST, REQUEST_S, KeySpace, State
 from quorate.shards.process.faults import faults
 
@@ -88,9 +89,10 @@ class _Replays:
 class Feed:
     """The changes of one key space."""
 
-    def __init__(self, space: KeySpace, crowd: Crowd, has_leader: Callable[[], bool]) -> None:
+    def __init__(self, space: KeySpace, source: Source, crowd: Crowd, has_leader: Callable[[], bool]) -> None:
         """``space`` has the rights of the node. The feed keeps going while ``crowd`` has members."""
         self.space = space
+        self.source: Final = source
         self.crowd: Final = crowd
         self.slices: Final = Slices()
         self.inner_watches = 0
@@ -173,6 +175,7 @@ class Feed:
     async def run(self) -> None:
         """Serves the followers until cancelled."""
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.source.run)
             for replays in (self._near, self._far):
                 for worker in range(REPLAYS_MAX):
                     nursery.start_soon(replays.work, worker, self._replay)
@@ -232,7 +235,7 @@ class Feed:
 
     async def _read(self, cursor: Cursor, is_over: Callable[[], bool]) -> None:
         """Hands on the revisions of the history. Raises Failure and QuorateError."""
-        async with await self.space.watch(cursor.done, is_kept=True) as events:
+        async with self.source.events(cursor.done) as events:
             self.inner_watches += 1
             try:
                 while not is_over():

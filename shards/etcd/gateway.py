@@ -46,6 +46,7 @@ from quorate.shards.etcd.refusals import STOPPED, TOO_MANY_REQUESTS, elsewhere, 
 from quorate.shards.etcd.renewals import Renewals
 from quorate.shards.etcd.rights import Rights
 from quorate.shards.etcd.snapshots import Snapshots
+from quorate.shards.etcd.source import Source
 from quorate.shards.etcd.space import NAME, REQUEST_S, KeySpace, Member
 from quorate.shards.etcd.unserved import UNSERVED, Unserved
 from quorate.shards.etcd.watches import serve_watches
@@ -134,6 +135,9 @@ class Gateway:
         self._opening: Final[dict[Caller, trio.Event]] = {}
         self._nursery: trio.Nursery | None = None
         self._crowd: Final = Crowd(namespace, lambda: node.cluster.settings)
+        self._source: Final = Source(
+            self._view, address, namespace, partial(connect, _ITSELF), credentials, authenticator, soon
+        )
         self._feed: Feed | None = None
         self._lines: Lines | None = None
         self._own: KeySpace | None = None
@@ -171,7 +175,7 @@ class Gateway:
             await self._create(self._space(client))
             self._own = self._space(client)  # By now the node knows its cluster's id.
             if self._feed is None:
-                self._feed = Feed(self._own, self._crowd, lambda: self._view.leader() != 0)
+                self._feed = Feed(self._own, self._source, self._crowd, lambda: self._view.leader() != 0)
                 self._lines = Lines(self._feed)
             self._feed.space = self._own
             self._ready.set()
@@ -238,10 +242,10 @@ class Gateway:
 
     def quota_use(self) -> tuple[PrimitiveId, int, int] | None:
         """The key space, with the watches and the waiting calls that the engine does not count."""
-        feed, crowd = self._feed, self._crowd
-        if feed is None or feed.space.ref.primitive is None:
+        feed, crowd, key_space = self._feed, self._crowd, self._source.primitive
+        if feed is None or key_space is None:
             return None
-        return feed.space.ref.primitive, crowd.watches - feed.inner_watches, crowd.waiting
+        return key_space, crowd.watches - feed.inner_watches, crowd.waiting
 
     # --- Callers --------------------------------------------------------------------------------------
 

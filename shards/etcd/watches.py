@@ -266,7 +266,8 @@ async def serve_watches(exchange: Exchange, space: KeySpace, feed: Feed, progres
         async with trio.open_nursery() as nursery:
             stream = _Stream(exchange, space, feed, nursery, progress_s)
             try:
-                await stream.run()
+                with feed.source.needed():
+                    await stream.run()
             finally:
                 stream.is_closed = True
     finally:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from typing import Any
 
 import trio
@@ -44,7 +44,7 @@ def _row(entry: EtcdEntry) -> bytes:
 
 
 class Space:
-    """Stands in for ``KeySpace``. A compaction keeps nothing."""
+    """Stands in for ``KeySpace`` and ``Source``. A compaction keeps nothing."""
 
     def __init__(self) -> None:
         self.revision, self.oldest = 1, 0
@@ -122,12 +122,19 @@ class Space:
         self.entries_read += len(found)
         return Found(self.revision, EtcdPage(tuple(found), len(found), True, b""))
 
-    async def watch(self, after: int, *, is_kept: bool = False) -> _Events:
+    @asynccontextmanager
+    async def events(self, after: int) -> AsyncIterator[_Events]:
         await self._ask_leader()
         if after < self.oldest - 1:
             raise refusal(Refusal.COMPACTED)
         self.watches += 1
-        return _Events(self, max(after, 1))
+        yield _Events(self, max(after, 1))
+
+    def needed(self) -> nullcontext[None]:
+        return nullcontext()
+
+    async def run(self) -> None:
+        await trio.sleep_forever()
 
 
 class _Events:
@@ -135,12 +142,6 @@ class _Events:
 
     def __init__(self, space: Space, after: int) -> None:
         self._space, self._revision, self._at, self._breaks = space, after + 1, 0, space.breaks
-
-    async def __aenter__(self) -> _Events:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        pass
 
     async def next(self) -> StreamEvent:
         space = self._space
@@ -225,7 +226,8 @@ class Stage:
         self.nursery = nursery
         self.space: Any = Space()
         self.settings: dict[str, Any] = {}
-        self.feed = Feed(self.space, Crowd("", lambda: self.settings), lambda: self.space.has_leader)
+        crowd = Crowd("", lambda: self.settings)
+        self.feed = Feed(self.space, self.space, crowd, lambda: self.space.has_leader)
 
     def client(self) -> Client:
         """Opens a stream of watches."""

@@ -1,0 +1,132 @@
+"""Watches of etcd's clients at real nodes: without a replica, in quotas, and of whole transactions."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from itertools import islice
+from pathlib import Path
+
+import pytest
+
+from quorate import blocking
+from quorate.bench.etcd_api.requests import fields_of
+from quorate.bench.nodes.cluster import PEER_PORTS, Cluster
+from quorate.bench.runs.scratch import free_port
+from quorate.router.grpc.status import Status
+from quorate.shards.etcd.messages import encode
+from quorate.shards.etcd.refusals import NO_SPACE
+from quorate.shards.etcd.source import NO_EVENTS
+from tests.helpers.devprocess import quorate
+from tests.helpers.etcd_client import EtcdClient, Refused
+from tests.helpers.waiting import GUARD_S, wait_until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
+ETCD_PORTS = 200
+
+
+class Nodes(Cluster):
+    """Four nodes, of which three have a replica of the key space."""
+
+    def address(self, name: str) -> str:
+        return f"127.0.0.1:{self._port(name) + ETCD_PORTS}"
+
+    def client(self, name: str) -> EtcdClient:
+        return EtcdClient(self.address(name), GUARD_S)
+
+    def run(self, *command: str) -> str:
+        done = quorate(*command, url=self.url())
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    offsets = [one + more for one in range(4) for more in (0, PEER_PORTS, ETCD_PORTS)]
+    found = Nodes(tmp_path_factory.mktemp("nodes"), free_port(offsets), 1, 4)
+    try:
+        for name in found.names:
+            found.start(name, more=["--etcd", found.address(name)])
+        found.wait_until_ready(*found.names)
+        yield found
+    finally:
+        found.stop()
+
+
+def test_every_node_serves_watches_whether_it_has_a_replica_or_not(nodes: Nodes) -> None:
+    for name in nodes.names:
+        with nodes.client(name) as client:
+            first = client.ask("Put", key=b"everywhere", value=b"1")["header"]["revision"]
+            events = client.watch(b"everywhere", start_revision=first).events()
+            client.ask("Put", key=b"everywhere", value=b"2")
+            assert [event["kv"]["value"] for event in islice(events, 2)] == [b"1", b"2"]
+
+
+def test_each_key_of_a_large_removal_has_one_event_whatever_earlier_steps_did(nodes: Nodes) -> None:
+    keys = [b"z/%03d" % number for number in range(600)]
+    with nodes.client("n1") as client, blocking.connect(nodes.url()) as python:
+        for first in range(0, 600, 100):
+            client.ask("Txn", success=[{"request_put": {"key": key}} for key in keys[first : first + 100]])
+        events = client.watch(b"z/", range_end=b"z0").events()
+        with python.etcd().watch(prefix=b"z/") as all_keys, python.etcd().watch(keys[7]) as one_key:
+            client.ask("Txn", success=[
+                {"request_delete_range": {"key": keys[5]}}, {"request_put": {"key": b"z/new"}},
+                {"request_delete_range": {"key": b"z/", "range_end": keys[300]}},
+                {"request_delete_range": {"key": b"z/", "range_end": b"\x00"}},
+            ])  # fmt: skip
+            client.ask("Put", key=keys[7])
+            expected = [keys[5], b"z/new", *keys[:5], *keys[6:], b"z/new", keys[7]]
+            assert [event["kv"]["key"] for event in islice(events, len(expected))] == expected
+            assert [event.key for event in islice(all_keys, len(expected))] == expected
+            assert [event.kind for event in islice(one_key, 2)] == ["removed", "put"]
+
+
+def test_watches_and_waiting_calls_count_in_the_quotas_of_their_namespace(nodes: Nodes) -> None:
+    with nodes.client("n1") as first, nodes.client("n2") as second:
+        watches = [client.watch(b"counted") for client in (first, second, second)]
+        held = first.ask("Lock", name=b"counted")["key"]
+        waiting = second.begin("/v3lockpb.Lock/Lock")
+        waiting.send(encode("LockRequest", {"name": b"counted"}), is_end=True)
+        nodes.run("quota", "set", "", "--watches", "3", "--waiting-calls", "1")
+
+        def counted() -> tuple[int, int, bool]:
+            (row,) = json.loads(nodes.run("quota", "ls", "-w", "json"))
+            return row["watches"], row["waiting_calls"], row["reached"]
+
+        wait_until(lambda: counted()[2] or time.sleep(1), GUARD_S, counted)  # Nodes count every ten seconds.
+        assert counted() == (len(watches), 1, True)
+        with pytest.raises(Refused, match=NO_SPACE):
+            first.ask("Lock", name=b"counted")
+        first.ask("Unlock", key=held)
+        assert fields_of("LockResponse", next(waiting.messages()))["key"] == b"".join(
+            entry["key"] for entry in first.ask("Range", key=b"counted/", range_end=b"counted0")["kvs"]
+        )
+        nodes.run("quota", "remove", "")
+
+
+def test_a_node_that_can_get_no_events_ends_its_watches(nodes: Nodes, tmp_path: Path) -> None:
+    """It runs last, since it switches access control on."""
+    nodes.run("user", "set", "root", "admin")
+    token = nodes.run("token", "create", "root").strip()
+    (tmp_path / "token").write_text(token)
+    with ExitStack() as stack:
+        clients = [
+            stack.enter_context(EtcdClient(nodes.address(name), GUARD_S, token=token)) for name in nodes.names
+        ]
+        watches = [client.watch(b"guarded").events() for client in clients]
+        nodes.run("access", "on", "--token-file", str(tmp_path / "token"))
+
+        def outcome(client: EtcdClient) -> tuple[int, str]:
+            try:
+                client.watch(b"guarded")
+            except Refused as refused:
+                return refused.status, refused.text
+            return Status.OK, ""
+
+        wait_until(lambda: any(outcome(client)[0] for client in clients), GUARD_S)
+        outcomes = [outcome(client) for client in clients]
+        assert sorted(outcomes) == [(Status.OK, "")] * 3 + [(Status.UNAVAILABLE, NO_EVENTS)]
+        with pytest.raises(Refused, match="no replica"):
+            next(watches[outcomes.index((Status.UNAVAILABLE, NO_EVENTS))])
