@@ -139,4 +139,6 @@ class LocalView:
         if driver is None or self._engine.writer.is_stalled:  # Then nothing may be read from the store.
             return None
         answer = decode_answer(driver.applier.query(query))
+        if answer.code == Code.CONDITION:  # The name is unknown: a key space that was deleted has no alarms.
+            self._known = Known()
         return answer.result if answer.code == Code.OK else None

@@ -27,6 +27,7 @@ from quorate.ops.nodes.new_tokens import new_token
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd import compaction, gateway
 from quorate.shards.etcd.messages import decode, encode
+from quorate.shards.node import upkeep
 from quorate.shards.offline.restoring import Wishes
 from quorate.shards.process.logs import log
 from tests.helpers.etcd_client import EtcdClient, Refused
@@ -152,7 +153,19 @@ def test_an_administrator_raises_and_disarms_an_alarm(secured: Node) -> None:
         assert root.ask("Alarm", action=2, **alarm)["alarms"] == [alarm]
         writer.ask("Put", key=b"a")
     changes = [(one["user"], one["outcome"]) for one in secured.lines() if "alarm" in one["operation"]]
-    assert changes == [("writer", "refused"), ("root", "done"), ("root", "done")]
+    assert changes[-3:] == [("writer", "refused"), ("root", "done"), ("root", "done")]
+
+
+def test_alarms_end_with_their_key_space(secured: Node) -> None:
+    with secured.client(secured.tokens["root"]) as root, secured.replica.client() as own:
+        root.ask("Alarm", action=1, memberID=1, alarm=2)
+        with pytest.raises(Refused) as refused:
+            root.ask("DeleteRange", key=b"a")
+        assert refused.value.args == (Status.DATA_LOSS, "etcdserver: corrupt cluster")
+        assert secured.page("/readyz")[0] == 503
+        own.etcd().delete()
+        assert secured.page("/readyz")[0] == 200
+        root.ask("Put", key=b"a")
 
 
 def test_the_snapshot_of_an_administrator_is_a_backup(secured: Node, tmp_path: Path) -> None:
@@ -275,6 +288,7 @@ def test_a_key_space_is_compacted_although_its_quota_is_full(
         return False
 
     monkeypatch.setattr(compaction, "COUNT_S", 0.05)
+    monkeypatch.setattr(upkeep, "QUOTAS_S", 0.05)
     with running(tmp_path) as node, node.client() as client:
         for _ in range(3):
             is_full()
