@@ -11,6 +11,9 @@
 - ``local_view.py``: what the node knows without others; ``leaders.py``: calls that require a leader
 - ``cluster.py``, ``alarms.py``, ``snapshots.py``, ``probes.py``, ``compaction.py``: what operators use
 - ``direct.py``: answers most puts and ranges without a task
-- ``feed.py``, ``changes.py``: the key space's changes, for all watches at this node
+- ``source.py``, ``feed.py``, ``changes.py``: the key space's changes, for all watches at this node
+- ``cursors.py``, ``spans.py``, ``slices.py``: find the watches of each change, a slice at a time
+- ``watches.py``, ``backlog.py``: a stream of watches, and the answers that wait for its client
+- ``locks.py``, ``candidates.py``: locks and elections; ``crowd.py``: the limits of watches and waiting calls
 - ``methods.py``, ``calls.py``: what the services need to answer calls
 """

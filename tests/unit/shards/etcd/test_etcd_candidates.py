@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 import trio
 from trio.testing import MockClock
 
@@ -98,17 +97,15 @@ async def test_callers_wait_through_an_outage_in_which_the_feed_loses_its_place(
         assert not lock.refused
 
 
-async def test_limits_refuse_only_callers_that_would_wait(
-    monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
-) -> None:
-    monkeypatch.setattr(crowd, "WAITING_MAX", 1)
+async def test_limits_refuse_only_callers_that_would_wait(autojump_clock: MockClock) -> None:
     async with staged() as stage:
         lock = Lock(stage)
         full = {"limits-": {"waiting_calls": 1}, "reached-": {"waiting_calls": 1}}
-        for number, settings in enumerate((full, full, {}, {})):
-            stage.settings = settings
-            lock.enter(number)
-            await settle()
+        with stage.feed.crowd.waiter((crowd.WAITING_MAX - 2) * crowd.KEY_BYTES):  # It leaves room for one.
+            for number, settings in enumerate((full, full, {}, {})):
+                stage.settings = settings
+                lock.enter(number)
+                await settle()
         assert (lock.granted, lock.refused) == ([0], [NO_SPACE, TOO_MANY_REQUESTS])
 
 

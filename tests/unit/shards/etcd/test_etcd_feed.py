@@ -257,8 +257,9 @@ async def test_watches_past_a_limit_are_refused_until_others_end(
     monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock
 ) -> None:
     monkeypatch.setattr(watches, "WATCHES_MAX", 2)
-    monkeypatch.setattr(crowd, "WATCHES_MAX", 4)
+    others = (crowd.WATCHES_MAX - 5) * crowd.KEY_BYTES  # They leave room for four.
     async with staged() as stage:
+        stage.feed.crowd.add_watch(others)
         first, second = stage.client(), stage.client()
         for key in keys(3):
             first.watch(key)
@@ -273,6 +274,7 @@ async def test_watches_past_a_limit_are_refused_until_others_end(
         second.watch(bytes(2 * crowd.KEY_BYTES))
         await settle()
         assert second.answers[-1].watch_id == 0
+        stage.feed.crowd.remove_watch(others)
 
 
 async def test_a_reached_quota_refuses_new_watches_but_not_resumed_ones(autojump_clock: MockClock) -> None:
