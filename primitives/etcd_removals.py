@@ -28,7 +28,8 @@ class EarlierSteps:
         self._keys[key] = entry
 
     def remove(self, removed: EtcdRange) -> list[EtcdEntry]:
-        """Notes that a range was removed. Returns the entries that earlier steps had put there."""
+        """Notes that a range was removed. Returns the entries that earlier steps had put there, in the
+        order of their keys."""
         start, end = removed.key, removed.range_end
         self._overlapping = [
             other for other in self._ranges
@@ -38,7 +39,7 @@ class EarlierSteps:
         put = [one for one in self._keys.values() if one is not None and is_within(one.key, start, end)]
         for entry in put:
             self._keys[entry.key] = None
-        return put
+        return sorted(put)
 
     def has_left(self, key: bytes) -> bool:
         """Whether an entry of the revision before was still there when the last range was removed."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from heapq import merge
 from types import TracebackType
 from typing import Any, Final
 
@@ -163,7 +164,7 @@ class EtcdChanges:
         entries = EtcdEntries(self._port, self._ref, self._watched(asked), is_kept=True)
         listed = [entry async for entry in entries]
         put = self._earlier.remove(asked)  # Not before the last wait: a cancelled call is repeated.
-        for entry in [*(entry for entry in listed if self._earlier.has_left(entry.key)), *put]:
+        for entry in merge((entry for entry in listed if self._earlier.has_left(entry.key)), put):
             key = entry.key
             former = None
             if self._previous and revision != self._oldest:

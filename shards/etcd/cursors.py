@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from itertools import chain
+from heapq import merge
 from typing import Final
 
 from quorate.primitives.etcd_removals import EarlierSteps
@@ -122,7 +122,7 @@ class Cursor:
                 raise
             await self._lose(concerned, max((await space.state()).oldest, number + 1))
             return
-        for entry in chain(found.page.entries, put):
+        for entry in merge(found.page.entries, put):
             if entry.mod_revision != number and not earlier.has_left(entry.key):
                 await self._slices.spend()
                 continue

@@ -290,7 +290,7 @@ class _Watcher(Follower):
 async def test_a_key_that_several_steps_remove_has_one_event(port: SpacePort) -> None:
     there = await port.fill(600)
     before = (await port.space.state()).revision
-    new = EtcdTransaction((), (EtcdPut(b"k9"),))
+    new = EtcdTransaction((), (EtcdPut(b"k9"), EtcdPut(there[400])))
     await run(port, EtcdDelete(there[5]), EtcdDelete(b"k", there[300]), new, EtcdDelete(b"k", ALL))
     await port.other.put("last", "")
     cursor, watcher, revision = Cursor(Slices()), _Watcher(), Revision()
@@ -299,7 +299,7 @@ async def test_a_key_that_several_steps_remove_has_one_event(port: SpacePort) ->
         while not revision.add(await events.next()):
             pass
     await cursor.hand_on(revision, port.space)
-    assert sorted(watcher.removed) == [*there, b"k9"]
+    assert watcher.removed == [there[5], *there[:5], *there[6:], b"k9"]
     for_python = []
     async with port.other.watch(revision=before) as watch:
         while (event := await anext(watch)).key != b"last":
