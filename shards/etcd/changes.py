@@ -48,13 +48,19 @@ def size_of(change: Change) -> int:
 class Revision:
     """All that one revision changed."""
 
-    __slots__ = ("number", "parts", "size")
+    __slots__ = ("_replaced", "number", "parts", "size")
 
     def __init__(self) -> None:
         self.number = 0
         self.parts: Final[list[Change | EtcdRange]] = []
         """In order. A range was removed at once: reading it gives the entries that it had."""
         self.size = 0
+        self._replaced: Final[dict[bytes, EtcdEntry | None]] = {}
+        """What its puts have replaced, if it has several steps."""
+
+    def before(self, entry: EtcdEntry) -> EtcdEntry | None:
+        """What an entry was at the revision before. etcd's events show that, even if a step has put it."""
+        return self._replaced.get(entry.key) if entry.mod_revision == self.number else entry
 
     def add(self, event: StreamEvent) -> bool:
         """Takes the next event of the key space. Returns whether the revision is complete."""
@@ -68,7 +74,9 @@ class Revision:
             self.parts.append(removed_range(event.value))
             self.size += CHANGE_BYTES + len(event.value)
             return False
-        previous = _entry(event.key, event.previous) if event.previous else None
+        previous = self.before(_entry(event.key, event.previous)) if event.previous else None
+        if kind == PUT_PART:
+            self._replaced[event.key] = previous
         change = Change(_entry(event.key, event.value), kind != EventKind.PUT and kind != PUT_PART, previous)
         self.parts.append(change)
         self.size += size_of(change)

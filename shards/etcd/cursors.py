@@ -71,7 +71,7 @@ class Cursor:
                 earlier.change(part.entry.key, None if part.is_removed else part.entry)
                 await self._sort(part, batches, load)
             else:
-                await self._sort_removed(part, earlier, space, batches, load)
+                await self._sort_removed(revision, part, earlier, space, batches, load)
         for span, batch in batches.items():
             steps = 1 + min(batch.size, PIECE_BYTES) // STEP_BYTES
             for follower in list(span.followers):
@@ -101,8 +101,8 @@ class Cursor:
             batch.size += size
 
     async def _sort_removed(
-        self, removed: EtcdRange, earlier: EarlierSteps, space: KeySpace, batches: dict[Span, Batch],
-        load: Load,
+        self, revision: Revision, removed: EtcdRange, earlier: EarlierSteps, space: KeySpace,
+        batches: dict[Span, Batch], load: Load,
     ) -> None:
         """The same for the entries of a removed range. It reads only what the followers need of them."""
         number, put = removed.revision + 1, earlier.remove(removed)
@@ -126,7 +126,8 @@ class Cursor:
             if entry.mod_revision != number and not earlier.has_left(entry.key):
                 await self._slices.spend()
                 continue
-            await self._sort(Change(EtcdEntry(entry.key, b"", number, 0, 0, 0), True, entry), batches, load)
+            gone = EtcdEntry(entry.key, b"", number, 0, 0, 0)
+            await self._sort(Change(gone, True, revision.before(entry)), batches, load)
 
     async def _concerned(self, removed: EtcdRange, number: int) -> list[Follower]:
         """The followers that lack the revision ``number``, and follow keys of a range that it removed."""
