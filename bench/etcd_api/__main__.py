@@ -23,10 +23,9 @@ from quorate.bench.etcd_api.known import row_of
 from quorate.bench.etcd_api.recording import Recording, save
 from quorate.bench.etcd_api.scene import PATIENCE_S
 from quorate.bench.etcd_api.systems import Etcd, Quorate, System
-from quorate.bench.etcd_api.trials import AXES, Result, mismatches, run_all, run_logins, run_outages
+from quorate.bench.etcd_api.trials import AXES, TRIALS, Result, mismatches, run_all, run_logins, run_outages
 from quorate.bench.peers.etcd_server import build_member
 
-_TRIALS: Final = {trial.__name__: trial for trials in AXES.values() for trial in trials}
 _PARTS: Final = ("requests", *AXES, "logins", "outage")
 _SHOWN: Final = 1500
 """Characters of a value in the report."""
@@ -38,8 +37,8 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=1, help="the seed of the first run")
     parser.add_argument("--requests", type=int, default=400, help="how many random requests in each run")
     parser.add_argument(
-        "--only", nargs="+", choices=(*_PARTS, *_TRIALS), default=_PARTS, metavar="NAME",
-        help=f"only these parts ({', '.join(_PARTS)}) or trials ({', '.join(_TRIALS)})",
+        "--only", nargs="+", choices=(*_PARTS, *TRIALS), default=_PARTS, metavar="NAME",
+        help=f"only these parts ({', '.join(_PARTS)}) or trials ({', '.join(TRIALS)})",
     )  # fmt: skip
     parser.add_argument(
         "--members", type=int, choices=(1, 3), default=1, help="of each system; outages always have 3"
@@ -93,7 +92,7 @@ def _record(arguments: argparse.Namespace) -> None:
     with _started(Etcd, 1, arguments.etcd) as etcd:
         with Connection(etcd.addresses[0], PATIENCE_S) as client:
             exchanges = list(conversation(client, seed, arguments.requests))
-        results = run_all(_TRIALS.values(), etcd.addresses[0], seed, is_short=True)
+        results = run_all(TRIALS.values(), etcd.addresses[0], seed, is_short=True)
     save(arguments.record, Recording(seed, exchanges, results))
 
 

@@ -1,4 +1,4 @@
-"""Trials of crowds: many watches, calls and renewals on one connection. The client reads all the time."""
+"""Trials of crowds: many watches, calls and renewals on one connection."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, Final
 
-from quorate.bench.etcd_api.scene import Observations, Scene, digest, step
+from quorate.bench.etcd_api.client import Connection
+from quorate.bench.etcd_api.scene import PATIENCE_S, Observations, Scene, digest, step
 from quorate.bench.etcd_api.size import REQUEST_BYTES_MAX
 from quorate.bench.etcd_api.streams import Renewals, Watches
 from quorate.shards.etcd.messages import Fields
@@ -47,6 +48,20 @@ def watches_that_catch_up(scene: Scene) -> Observations:
     for number, watches in enumerate(streams):
         watches.reach(last, seconds=_SILENCE_S)
         yield f"stream {number}", watches.seen()
+
+
+def watcher_that_pauses(scene: Scene) -> Observations:
+    """A client reads nothing while much changes. Others are served meanwhile, and it misses no event."""
+    count, size = scene.pick("keys and bytes", (12, 100_000), (3000, 1000), (120, 100_000))
+    with Connection(scene.address, PATIENCE_S) as client:
+        paused, reading = Watches(scene.beside(client)), Watches(scene)
+        paused.add(scene.all, {"key": scene.key(count - 1)})
+        reading.add({"key": scene.key(count - 1)})
+        last = scene.fill(count, size)
+        reading.reach(last, seconds=_SILENCE_S)
+        yield "another client", reading.seen()
+        paused.reach(last, seconds=_SILENCE_S)
+        yield "after the pause", paused.seen()
 
 
 def watches_of_other_keys(scene: Scene) -> Observations:
@@ -161,6 +176,7 @@ def compactions_beside_watches(scene: Scene) -> Observations:
 
 
 TRIALS: Final = (
-    watches_of_one_stream, watches_that_catch_up, watches_of_other_keys, calls_at_once, large_calls_at_once,
-    renewals_at_once, waiters_of_one_lock, compactions_beside_reads, compactions_beside_watches,
+    watches_of_one_stream, watches_that_catch_up, watcher_that_pauses, watches_of_other_keys, calls_at_once,
+    large_calls_at_once, renewals_at_once, waiters_of_one_lock, compactions_beside_reads,
+    compactions_beside_watches,
 )  # fmt: skip

@@ -3,34 +3,46 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, NamedTuple
+from math import ceil
+from typing import Final, NamedTuple
 
 from quorate.bench.etcd_api.trials import Mismatch
 
 _TOO_LARGE: Final = [3, "etcdserver: request is too large"]
-_TOO_MANY_STEPS: Final = [3, "etcdserver: too many operations in txn request"]
+_NO_USER: Final = [3, "etcdserver: user name is empty"]
+_REMOVED_KEYS_KEPT: Final = 240
+_LEASE_KEYS_A_REVISION: Final = 245
 
 
 class Known(NamedTuple):
     """A documented difference."""
 
     row: str
-    """Its row in the table "What differs from etcd"."""
+    """How its row in the table "What differs from etcd" begins."""
     trial: str
     name: str
     """That of the observation."""
-    instead: Callable[[Any], bool]
+    instead: Callable[[Mismatch], bool]
     """Whether Quorate's answer is the one that the row describes."""
 
 
 KNOWN: Final = (
-    Known("keys", "long_keys", "put 60001 bytes", lambda got: got == _TOO_LARGE),
-)
+    Known("keys", "long_keys", "put 60001 bytes", lambda one: one.got == _TOO_LARGE),
+    Known(
+        "leases", "large_lease", "revisions of the removal",
+        lambda one: one.got == ceil(one.picked["keys"] / _LEASE_KEYS_A_REVISION),
+    ),
+    Known(
+        "watches", "watch_from_compaction", "at it",
+        lambda one: one.picked["keys"] > _REMOVED_KEYS_KEPT and any(oldest for oldest, _ in one.got["ends"]),
+    ),
+    Known("users and roles", "logins", "watch without a token", lambda one: one.got["stream"] == _NO_USER),
+)  # fmt: skip
 
 
 def row_of(mismatch: Mismatch) -> str | None:
     """The row that lists a difference, if one does."""
     for known in KNOWN:
-        if (known.trial, known.name) == (mismatch.trial, mismatch.name) and known.instead(mismatch.got):
+        if (known.trial, known.name) == (mismatch.trial, mismatch.name) and known.instead(mismatch):
             return known.row
     return None

@@ -84,8 +84,11 @@ class Scene:
         self._prefix: Final = name.encode()
         self.all: Final[Fields] = {"key": self._prefix + b"/", "range_end": self._prefix + b"0"}
         """The range of the trial's keys."""
-        client.widen()
         self._base: Final[int] = self.do("Range", key=self._prefix).header.revision - 1
+
+    def beside(self, client: Connection) -> Scene:
+        """The same trial on another connection. Call it before the first change."""
+        return Scene(client, self.address, self._prefix.decode(), self._seed, is_short=self._is_short)
 
     def pick(self, what: str, *choices: _T) -> _T:
         """Chooses by the seed, and notes the choice for the report. Half of all seeds take the first choice,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.bench.etcd_api.scene import STEPS_MAX, Observations, Scene, digest, step
@@ -122,6 +123,63 @@ def read_change_read(scene: Scene) -> Observations:
     yield "afterwards", scene.see("Range", **scene.all)
 
 
+def overlapping_steps(scene: Scene) -> Observations:
+    """Several steps of a transaction concern the same keys. etcd permits that in nested ones."""
+    count = scene.pick("keys", 400, 1500, 4000)
+    scene.fill(count)
+    watches = Watches(scene)
+    watches.add({**scene.all, "prev_kv": True}, {"key": scene.key(5)}, {"key": scene.key(count // 2)})
+    puts = [step("put", key=scene.key(number), value=b"new") for number in (5, count // 2, count)]
+    steps = [
+        step("txn", success=puts), step("txn", success=[step("delete_range", key=scene.key(7))]),
+        step("txn", success=[step("delete_range", **scene.keys(3, count - 9), prev_kv=True)]),
+        step("range", **scene.all), step("txn", success=[step("delete_range", **scene.all, prev_kv=True)]),
+    ]  # fmt: skip
+    yield "transaction", scene.see("Txn", success=steps)
+    watches.reach(scene.do("Txn", success=puts).header.revision)
+    for number, name in enumerate(("all keys", "an early key", "a middle key"), 1):
+        yield name, watches.seen([number])
+
+
+def random_transactions(scene: Scene) -> Observations:
+    """Random checks, reads, removals and puts on large ranges, and the history that they leave."""
+    count, size = scene.pick("keys and bytes", (200, 2000), (1300, 300), (3500, 8), (7000, 8))
+    random, revisions = scene.random, [scene.fill(count, size)]
+
+    def some_keys(share: int) -> Fields:
+        first = random.randrange(count)
+        return scene.keys(first, first + random.randint(1, count // share))
+
+    def read() -> Fields:
+        options: list[Fields] = [
+            {}, {"keys_only": True}, {"count_only": True}, {"sort_order": _DESCEND},
+            {"revision": random.choice(revisions)}, {"min_mod_revision": random.choice(revisions)},
+        ]  # fmt: skip
+        return {**some_keys(1), **random.choice(options), "limit": random.choice((0, 0, 1, count // 3))}
+
+    def branch(depth: int) -> list[Fields]:
+        kinds: list[Callable[[], Fields]] = [
+            lambda: step("range", **read()),
+            lambda: step("put", key=scene.key(random.randrange(count)), value=b"new", prev_kv=True),
+            lambda: step("delete_range", **some_keys(6), prev_kv=random.random() < 0.5),
+            lambda: step("txn", **transaction(depth + 1)),
+        ]
+        return [make() for make in random.choices(kinds, (4, 2, 2, depth < 2), k=random.randint(1, 5))]
+
+    def transaction(depth: int) -> Fields:
+        check = {**some_keys(2), "result": random.randrange(4), "version": random.randrange(3)}
+        return {"compare": [check], "success": branch(depth), "failure": branch(depth)}
+
+    for number in range(10):
+        yield f"transaction {number}", scene.see("Txn", **transaction(0))
+        revisions.append(scene.do("Put", key=scene.key(random.randrange(count))).header.revision)
+        yield f"read {number}", scene.see("Range", **read())
+    watches = Watches(scene)
+    watches.add({**scene.all, "start_revision": revisions[0] + 1, "prev_kv": True})
+    watches.reach(revisions[-1])
+    yield "history", watches.seen()
+
+
 def many_steps(scene: Scene) -> Observations:
     """Transactions with as many steps as etcd permits, and with one more."""
     size = scene.pick("bytes", 8, 3000, 11_000)
@@ -213,6 +271,6 @@ def watch_from_compaction(scene: Scene) -> Observations:
 
 
 TRIALS: Final = (
-    large_values, long_keys, large_ranges, read_then_remove, read_change_read, many_steps, large_lease,
-    removals_in_a_row, fragments, watch_from_compaction,
+    large_values, long_keys, large_ranges, read_then_remove, read_change_read, overlapping_steps,
+    random_transactions, many_steps, large_lease, removals_in_a_row, fragments, watch_from_compaction,
 )  # fmt: skip

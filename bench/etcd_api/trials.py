@@ -16,6 +16,7 @@ AXES: Final[dict[str, tuple[Trial, ...]]] = {
     "size": size.TRIALS, "crowd": crowd.TRIALS, "operating": operating.TRIALS,
 }  # fmt: skip
 """The trials that need only the address of a member."""
+TRIALS: Final = {trial.__name__: trial for trials in AXES.values() for trial in trials}
 BREAK: Final = "broke off"
 """The name of the last observation of a trial that could not go on."""
 
@@ -45,6 +46,7 @@ def run(name: str, trial: Trial, address: str, seed: int, *, is_short: bool = Fa
     seen: dict[str, Any] = {}
     try:
         with Connection(address, PATIENCE_S) as client:
+            client.widen()
             scene = Scene(client, address, name, seed, is_short=is_short)
             picked = scene.picked
             for what, value in trial(scene):

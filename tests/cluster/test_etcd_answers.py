@@ -6,13 +6,16 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+from collections.abc import Iterator
+from typing import NamedTuple
 
 import pytest
 
 from quorate.bench.etcd_api.client import Connection
-from quorate.bench.etcd_api.comparing import compare
-from quorate.bench.etcd_api.recording import load
+from quorate.bench.etcd_api.comparing import Difference, compare
+from quorate.bench.etcd_api.known import row_of
+from quorate.bench.etcd_api.recording import Recording, load
+from quorate.bench.etcd_api.trials import TRIALS, mismatches, run_all
 from quorate.bench.nodes.process import NodeProcess
 from quorate.bench.peers.serving import free_ports
 from tests.helpers.devprocess import ROOT
@@ -21,16 +24,38 @@ from tests.helpers.waiting import GUARD_S
 pytestmark = pytest.mark.cluster
 
 
-def test_every_field_of_every_answer_is_that_of_etcd(tmp_path: Path) -> None:
+class Asked(NamedTuple):
+    """A node that was sent the recorded requests while it was new."""
+
+    address: str
+    recording: Recording
+    differences: list[Difference]
+
+
+@pytest.fixture(scope="module")
+def asked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Asked]:
+    folder = tmp_path_factory.mktemp("node")
     port, etcd_port = free_ports(2)
     address = f"127.0.0.1:{etcd_port}"
-    options = ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", f"127.0.0.1:{port}"]
-    node = NodeProcess([*options, "--etcd", address], tmp_path / "n1.log")
+    options = ["--name", "n1", "--data", str(folder / "n1"), "--listen", f"127.0.0.1:{port}", "--groups", "1"]
+    node = NodeProcess([*options, "--etcd", address], folder / "n1.log")
     try:
+        recording = load(ROOT / "tests" / "fixtures" / "etcd_answers.gz")
         node.wait_until_ready()
-        seen = load(ROOT / "tests" / "fixtures" / "etcd_answers.gz").exchanges
-        assert len(seen) > 800
         with Connection(address, GUARD_S) as client:
-            assert list(compare(seen, client)) == []
+            differences = list(compare(recording.exchanges, client))
+        yield Asked(address, recording, differences)
     finally:
         node.end()
+
+
+def test_every_field_of_every_answer_is_that_of_etcd(asked: Asked) -> None:
+    assert len(asked.recording.exchanges) > 800
+    assert asked.differences == []
+
+
+@pytest.mark.parametrize("name", TRIALS)
+def test_a_trial_sees_what_it_saw_on_etcd_but_for_documented_differences(asked: Asked, name: str) -> None:
+    expected = [result for result in asked.recording.results if result.trial == name]
+    got = run_all([TRIALS[name]], asked.address, asked.recording.seed, is_short=True)
+    assert [one for one in mismatches(expected, got) if row_of(one) is None] == []
