@@ -14,6 +14,7 @@ from tests.compat import (
     state_of_level_6,
     state_of_level_7,
     state_of_level_8,
+    state_of_level_9,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -93,3 +94,10 @@ async def test_a_store_of_level_8_opens_with_joined_rows_and_deleted_locks_that_
     with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_8.check(client)
+
+
+async def test_a_store_of_level_9_opens_with_a_compaction_that_waits_and_an_alarm(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_9.tar.xz", tmp_path)
+    with trio.fail_after(GUARD_S):
+        async with quorate.embedded(tmp_path / "data") as client:
+            await state_of_level_9.check(client)
