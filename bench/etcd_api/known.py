@@ -18,7 +18,7 @@ class Known(NamedTuple):
     """A documented difference."""
 
     row: str
-    """How its row in the table "What differs from etcd" begins."""
+    """The first cell of its row, under "Limits" or "What differs from etcd"."""
     trial: str
     name: str
     """That of the observation."""
@@ -27,13 +27,13 @@ class Known(NamedTuple):
 
 
 KNOWN: Final = (
-    Known("keys", "long_keys", "put 60001 bytes", lambda one: one.got == _TOO_LARGE),
+    Known("a key", "long_keys", "put 60001 bytes", lambda one: one.got == _TOO_LARGE),
     Known(
-        "leases", "large_lease", "revisions of the removal",
+        "leases with more than 245 keys", "large_lease", "revisions of the removal",
         lambda one: one.got == ceil(one.picked["keys"] / _LEASE_KEYS_A_REVISION),
     ),
     Known(
-        "watches", "watch_from_compaction", "at it",
+        "watches that begin with the oldest revision", "watch_from_compaction", "at it",
         lambda one: one.picked["keys"] > _REMOVED_KEYS_KEPT and any(oldest for oldest, _ in one.got["ends"]),
     ),
     Known("users and roles", "logins", "watch without a token", lambda one: one.got["stream"] == _NO_USER),

@@ -22,14 +22,14 @@ def test_a_trial_that_breaks_off_is_reported_once_even_if_it_does_so_on_both_sys
 
 
 def test_each_allowed_difference_has_its_row_in_the_manual() -> None:
-    table = (ROOT / "docs" / "etcd.md").read_text().partition("## What differs from etcd")[2]
-    assert [known.row for known in KNOWN if f"\n| {known.row} " not in table] == []
+    tables = (ROOT / "docs" / "etcd.md").read_text().partition("## Limits")[2]
+    assert [known.row for known in KNOWN if f"\n| {known.row} |" not in tables] == []
 
 
 def test_a_documented_difference_allows_only_the_documented_answer() -> None:
     too_large = [3, "etcdserver: request is too large"]
     refused = Mismatch("long_keys", {}, "put 60001 bytes", "answered", too_large)
-    assert row_of(refused) == "keys"
+    assert row_of(refused) == "a key"
     assert row_of(refused._replace(got=[2, "internal error"])) is None
     assert row_of(refused._replace(name="put 60000 bytes")) is None
 
