@@ -86,8 +86,9 @@ class Cluster:
         return {"header": space.header(0)}
 
     async def hash_of_keys(self, space: KeySpace, request: Message) -> Fields:
-        """``HashKV``: equal at all nodes for the same revision."""
-        state = await space.state()
+        """``HashKV``: equal at all nodes for the same revision. Without a leader, the node reads its own."""
+        is_local = not self._view.leader()
+        state = await space.state(is_local=is_local)
         revision = request.revision or state.revision
         if revision > state.revision:
             raise refusal(Refusal.FUTURE)
@@ -97,7 +98,8 @@ class Cluster:
             nonlocal value
             value = crc32(b"".join(map(encode_entry, entries)), value)
 
-        await space.scan(EtcdRange(b"\x00", b"\x00", revision), add, is_kept=not request.revision)
+        everything = EtcdRange(b"\x00", b"\x00", revision)
+        await space.scan(everything, add, is_local=is_local, is_kept=not request.revision)
         return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest}
 
     async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:

@@ -7,6 +7,7 @@ import json
 import re
 from base64 import b64decode
 from collections.abc import Iterator
+from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
 from quorate.router.grpc.connection import BODY_BYTES_MAX, MESSAGE_BYTES_MAX, too_large
@@ -129,14 +130,16 @@ def _integer(digits: str) -> object:
 
 
 _DECODER: Final = json.JSONDecoder(parse_int=_integer, parse_float=str.encode)
-"""No field has a fraction either, so these stay unconverted, as bytes."""
+"""Numbers with a point or an exponent stay unconverted, as bytes: a float would round them."""
 
 
 def _fill(message: Message, kind: str, given: Any, depth: int) -> Iterator[bool]:
     """Sets the fields that JSON describes, and yields after each part. Unknown fields are skipped.
 
     The parser of ``protobuf`` would drop what is no base64, and unknown names of numbers, in silence."""
-    if not isinstance(given, dict) or depth > DEPTH_MAX:
+    if depth > DEPTH_MAX:
+        raise _wrong(f"messages are nested more than {DEPTH_MAX} deep")
+    if not isinstance(given, dict):
         raise _wrong(f"{kind} is no object")
     yield True
     for field, camel in _NAMED[kind]:
@@ -184,8 +187,9 @@ def _read(field: Field, value: Any) -> Any:
     elif field.kind == "bytes":
         if isinstance(value, str):
             try:
-                # Many encoders break lines, and etcd skips these breaks.
-                return b64decode(value.replace("\n", "").replace("\r", ""), validate=True)
+                # Like etcd, it takes both alphabets, skips line breaks, and needs no padding.
+                text = value.replace("\n", "").replace("\r", "")
+                return b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
             except ValueError:
                 raise _wrong(f"{field.name} is no base64") from None
     elif field.kind == "bool":
@@ -195,10 +199,18 @@ def _read(field: Field, value: Any) -> Any:
         names = ENUMERATIONS.get(field.kind, ())
         if value in names:
             return names.index(value)
-        try:
-            number = int(value) if isinstance(value, (int, str)) and len(str(value)) <= _DIGITS_MAX else None
-        except ValueError:
-            number = None
-        if number is not None and -(1 << 63) <= number < 1 << 64:
+        number = _whole(value.decode() if isinstance(value, bytes) else value)
+        if number is not None:
             return number
     raise _wrong(f"{field.name} has no such value")
+
+
+def _whole(value: Any) -> int | None:
+    """The number of 64 bits that a value stands for, such as ``10``, ``"10.0"`` or ``"1e1"``."""
+    if not isinstance(value, (int, str)) or len(str(value)) > _DIGITS_MAX:
+        return None
+    try:
+        number = Decimal(value)
+        return int(number) if -(1 << 63) <= number < 1 << 64 and number == int(number) else None
+    except InvalidOperation:
+        return None

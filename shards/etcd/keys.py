@@ -11,7 +11,14 @@ from quorate.shards.etcd.leases import has_lease
 from quorate.shards.etcd.messages import Fields, Message
 from quorate.shards.etcd.refusals import refusal
 from quorate.shards.etcd.space import KeySpace
-from quorate.shards.etcd.translation import count_steps, delete_of, put_of, range_of, transaction_of
+from quorate.shards.etcd.translation import (
+    count_steps,
+    delete_of,
+    is_serializable,
+    put_of,
+    range_of,
+    transaction_of,
+)
 
 
 async def read_range(space: KeySpace, request: Message) -> bytes:
@@ -45,7 +52,7 @@ async def delete_range(space: KeySpace, request: Message) -> bytes:
 async def transact(space: KeySpace, request: Message, width_max: int) -> bytes:
     """``Txn``. ``width_max`` is etcd's ``--max-txn-ops``."""
     count_steps(request, width_max)
-    revision, outcome = await space.transact(transaction_of(request))
+    revision, outcome = await space.transact(transaction_of(request), is_local=is_serializable(request))
     answer = Answer()
     return await answer.joined(await answer.transaction(space.header(revision), revision, request, outcome))
 

@@ -26,6 +26,7 @@ from quorate.shards.etcd.calls import Failure
 
 AUTH_FAILED: Final = "etcdserver: authentication failed, invalid user ID or password"
 AUTH_NOT_ENABLED: Final = "etcdserver: authentication is not enabled"
+BAD_SORT: Final = "etcdserver: invalid sort option"
 BAD_TOKEN: Final = "etcdserver: invalid auth token"
 PERMISSION_DENIED: Final = "etcdserver: permission denied"
 TIMED_OUT: Final = "etcdserver: request timed out"

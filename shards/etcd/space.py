@@ -76,7 +76,6 @@ class KeySpace:
     def __init__(self, client: Client, namespace: str, member: Member) -> None:
         self._client: Final = client
         self._counts: Final = Counts()
-        self._sender: Final = Sender(self._command, self._reading, query=self._query, is_wide=True)
         self.keeper = self
         """Holds the revisions of long reads, which needs the right to write."""
         self.ref: Final = Reference(namespace, NAME, EtcdMachine.TYPE, 0, None)
@@ -124,15 +123,20 @@ class KeySpace:
 
     # --- Keys -----------------------------------------------------------------------------------------
 
-    async def transact(self, transaction: EtcdTransaction) -> tuple[int, EtcdOutcome]:
-        """Runs a transaction. Returns the revision after it, and the whole result of each step."""
+    async def transact(
+        self, transaction: EtcdTransaction, *, is_local: bool = False
+    ) -> tuple[int, EtcdOutcome]:
+        """Runs a transaction. Returns the revision after it, and the whole result of each step. ``is_local``
+        is for one that only reads: see :meth:`query`."""
+        begin = partial(self._reading, is_local=is_local)
+        sender = Sender(self._command, begin, query=partial(self._query, is_local=is_local), is_wide=True)
 
         async def run(reading: Reading) -> tuple[int, EtcdOutcome]:
-            sent = await self._sender.send(transaction)
+            sent = await sender.send(transaction)
             return sent.revision, await completed(transaction, sent, lambda: reading)
 
         # Only a transaction that has changed nothing begins again.
-        return await _told(until_whole(self._reading, run))
+        return await _told(until_whole(begin, run))
 
     async def range(self, asked: EtcdRange, *, is_local: bool = False, is_kept: bool = False) -> Found:
         """Reads a range at one revision, in as many queries as it takes.
@@ -151,12 +155,13 @@ class KeySpace:
         return Found(*await _told(until_whole(begin, lambda reading: reading.range(asked))))
 
     async def scan(
-        self, asked: EtcdRange, take: Callable[[tuple[EtcdEntry, ...]], object], *, is_kept: bool = False
-    ) -> None:
+        self, asked: EtcdRange, take: Callable[[tuple[EtcdEntry, ...]], object], *, is_local: bool = False,
+        is_kept: bool = False,
+    ) -> None:  # fmt: skip
         """Passes the entries of a range to ``take``, page by page, and keeps none. It is like :meth:`range`,
         but does not begin again."""
         uncounted = asked._replace(flags=asked.flags | EtcdFlag.UNCOUNTED)
-        pages = Pages(self._reading(), uncounted, is_kept=is_kept)
+        pages = Pages(self._reading(is_local=is_local), uncounted, is_kept=is_kept)
         while not pages.is_done:
             take((await _told(pages.next())).entries)
 

@@ -18,8 +18,8 @@ from quorate.primitives.etcd_steps import (
     Refusal,
 )
 from quorate.primitives.limits import INT_MAX
-from quorate.shards.etcd.messages import Message
-from quorate.shards.etcd.refusals import refusal
+from quorate.shards.etcd.messages import ENUMERATIONS, Message
+from quorate.shards.etcd.refusals import BAD_SORT, refusal
 from quorate.shards.etcd.varints import varint
 
 _LIMIT_MAX: Final = (1 << 32) - 1
@@ -89,7 +89,9 @@ def is_sorted(request: Message) -> bool:
 
 
 def range_of(request: Message) -> EtcdRange:
-    """The step for a ``RangeRequest``, but for an order other than that of the keys."""
+    """The step for a ``RangeRequest``, but for an order other than that of the keys. Raises Failure."""
+    if not _is_named("SortOrder", request.sort_order) or not _is_named("SortTarget", request.sort_target):
+        raise refusal(BAD_SORT)
     flags = request.keys_only * EtcdFlag.KEYS_ONLY | request.count_only * EtcdFlag.COUNT_ONLY
     if request.keys_only and request.sort_target == EtcdTarget.VALUE + 1:
         flags &= ~EtcdFlag.KEYS_ONLY  # Their values are needed for their order.
@@ -107,13 +109,19 @@ def range_of(request: Message) -> EtcdRange:
     )  # fmt: skip
 
 
+def _is_named(enumeration: str, number: int) -> bool:
+    return 0 <= number < len(ENUMERATIONS[enumeration])
+
+
 def _number(given: int) -> int:
     return min(max(0, given), INT_MAX)
 
 
 def check_of(request: Message) -> EtcdCheck:
-    """The check for a ``Compare``."""
+    """The check for a ``Compare``. Raises Failure."""
     target = request.target
+    if not _is_named("CompareTarget", target) or not _is_named("CompareResult", request.result):
+        raise refusal(f"etcdserver: no compare has the target {target} and the result {request.result}")
     number = getattr(request, _COMPARED[target]) if target in _COMPARED else 0
     return EtcdCheck(
         request.key, target, request.result, number, request.value, request.range_end
@@ -132,6 +140,12 @@ def count_steps(request: Message, width_max: int, left: int = LARGE_STEPS_MAX) -
             if operation.HasField("request_txn"):
                 left = count_steps(operation.request_txn, width_max - max(sizes), left)
     return left
+
+
+def is_serializable(request: Message) -> bool:
+    """Whether a ``TxnRequest`` has steps, all of which are ranges that need no leader."""
+    operations = [*request.success, *request.failure]
+    return bool(operations) and all(operation.request_range.serializable for operation in operations)
 
 
 def transaction_of(request: Message) -> EtcdTransaction:

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from quorate import blocking
 from quorate.bench.nodes.cluster import NAMES, PEER_PORTS, Cluster
 from quorate.bench.runs.scratch import free_port
 from quorate.shards.etcd.leaders import NO_LEADER
@@ -116,6 +117,9 @@ def test_a_node_that_is_cut_off_ends_only_what_requires_a_leader(nodes: Nodes, r
 def test_a_node_that_starts_without_a_majority_serves_what_it_has_and_lets_watches_wait(nodes: Nodes) -> None:
     begin(nodes, 3)
     wait_until(lambda: nodes.ask("n1", "Status")["header"]["revision"] == 2)
+    # A node stores its state a moment after a change, or before it hashes it. Only a leader commits the rest.
+    with blocking.connect(nodes.url("n1")) as client:
+        wait_until(lambda: client.status(hashes=True)["hashes_missing"] == [])
     for name in NAMES:
         nodes.nodes.pop(name).end()
     nodes.serve("n1")
@@ -124,6 +128,9 @@ def test_a_node_that_starts_without_a_majority_serves_what_it_has_and_lets_watch
     assert line(nodes.watch("n1", needs_leader=True).getresponse())["error"]["message"] == NO_LEADER
     assert nodes.ask("n1", "Status")["errors"] == [NO_LEADER]
     assert [one["value"] for one in nodes.ask("n1", "Range", key=b"k", serializable=True)["kvs"]] == [b"1"]
+    read = nodes.ask("n1", "Txn", success=[{"request_range": {"key": b"k", "serializable": True}}])
+    assert read["responses"][0]["response_range"]["kvs"][0]["value"] == b"1"
+    assert json.load(nodes.send("n1", "/v3/maintenance/hashkv", {"revision": 2}).getresponse())["hash"]
     nodes.serve("n2", "n3")
     nodes.wait_until_ready(*NAMES)
     nodes.ask("n2", "Put", key=b"k", value=b"2")

@@ -19,6 +19,7 @@ from quorate.shards.etcd.json_messages import JsonReader
 from quorate.shards.etcd.json_writer import JsonWriter
 from quorate.shards.etcd.messages import CLASSES, ENUMERATIONS, FIELDS, decode, encode
 from quorate.shards.etcd.plain_http import STEPS, TYPE, PlainHttp
+from quorate.shards.etcd.translation import transaction_of
 from quorate.shards.etcd.weights import PARTS_MAX
 from tests.helpers.etcd_json import read_messages
 
@@ -65,6 +66,30 @@ def test_base64_may_have_several_lines() -> None:
     schema = "PutRequest"
     body = json.dumps({"key": "YQ==\r\n", "value": encodebytes(bytes(100)).decode()}).encode()
     assert read_messages(schema, body) == [encode(schema, {"key": b"a", "value": bytes(100)})]
+
+
+def test_base64_and_numbers_may_have_every_form_that_etcd_takes() -> None:
+    body = b'{"key":"YQ","range_end":"-_-_","limit":10.0,"revision":1e3,"minModRevision":9007199254740993.0}'
+    fields = {"key": b"a", "range_end": b"\xfb\xff\xbf", "limit": 10, "revision": 1000}
+    expected = encode("RangeRequest", {**fields, "min_mod_revision": (1 << 53) + 1})
+    assert read_messages("RangeRequest", body) == [expected]
+
+
+@pytest.mark.parametrize("number", [b"1.5", b'"NaN"', b"1e-999999999", b"1e999999999", b"1e" + b"9" * 25])
+def test_a_number_that_is_not_whole_or_too_large_is_refused(number: bytes) -> None:
+    with pytest.raises(Failure, match="limit has no such value"):
+        read_messages("RangeRequest", b'{"limit":%b}' % number)
+
+
+@pytest.mark.parametrize("fields", [
+    {"compare": [{"key": b"a", "target": 9}]}, {"compare": [{"key": b"a", "result": -1}]},
+    {"success": [{"request_range": {"key": b"a", "sort_order": 9}}]},
+    {"failure": [{"request_range": {"key": b"a", "sort_target": 5}}]},
+])  # fmt: skip
+def test_unknown_members_of_enumerations_are_refused(fields: Any) -> None:
+    with pytest.raises(Failure, match=r"no compare has|invalid sort option") as caught:
+        transaction_of(CLASSES["TxnRequest"](**fields))
+    assert caught.value.code == Status.INVALID_ARGUMENT
 
 
 def test_a_stream_may_have_several_requests() -> None:
