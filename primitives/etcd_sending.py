@@ -114,7 +114,10 @@ class Sender:
             is_large = sum(isinstance(s, EtcdRange) and bool(s.range_end) for s in steps) > _RANGES_MAX
         else:
             is_large = self._is_wide and (len(transaction.then) > WIDTH_MAX or len(steps) > STEPS_MAX)
-        has_large, is_bare = True, False
+        # A command's limits count entries, and comparing the values of a range may read gigabytes.
+        has_large, is_bare = True, any(check.target == EtcdTarget.VALUE for check in to_judge(transaction))
+        if is_bare:
+            body, is_large = _encoded(_bare(transaction)), True
         pause_s, waited_s = PAUSE_S, 0.0
         while True:
             try:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
-from quorate.shards.etcd.refusals import NO_SPACE, TOO_MANY_REQUESTS, refusal
+from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS, refusal
 from quorate.shards.system import quotas
 from quorate.shards.system.quotas import Kind
 
@@ -71,7 +71,7 @@ class Crowd:
             used = quotas.reached(settings).get(namespace, {})
             self._reached = [one for one in used if quotas.refusal(namespace, limits, used, (one,))]
         if kind in self._reached:
-            raise refusal(NO_SPACE)
+            raise refusal(TOO_MANY_REQUESTS)
 
 
 def _weight(key_bytes: int) -> int:

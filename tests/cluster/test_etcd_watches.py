@@ -17,7 +17,7 @@ from quorate.bench.nodes.cluster import PEER_PORTS, Cluster
 from quorate.bench.runs.scratch import free_port
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd.messages import encode
-from quorate.shards.etcd.refusals import NO_SPACE
+from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS
 from quorate.shards.etcd.source import NO_EVENTS
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
@@ -97,7 +97,7 @@ def test_watches_and_waiting_calls_count_in_the_quotas_of_their_namespace(nodes:
 
         wait_until(lambda: counted()[2] or time.sleep(1), GUARD_S, counted)  # Nodes count every ten seconds.
         assert counted() == (len(watches), 1, True)
-        with pytest.raises(Refused, match=NO_SPACE):
+        with pytest.raises(Refused, match=TOO_MANY_REQUESTS):
             first.ask("Lock", name=b"counted")
         first.ask("Unlock", key=held)
         assert fields_of("LockResponse", next(waiting.messages()))["key"] == b"".join(

@@ -9,7 +9,7 @@ from quorate.shards.etcd import crowd
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.candidates import Lines, Observer
 from quorate.shards.etcd.messages import decode
-from quorate.shards.etcd.refusals import NO_SPACE, TOO_MANY_REQUESTS
+from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS
 from tests.helpers.etcd_stage import Client, Stage, settle, staged
 
 
@@ -106,7 +106,7 @@ async def test_limits_refuse_only_callers_that_would_wait(autojump_clock: MockCl
                 stage.settings = settings
                 lock.enter(number)
                 await settle()
-        assert (lock.granted, lock.refused) == ([0], [NO_SPACE, TOO_MANY_REQUESTS])
+        assert (lock.granted, lock.refused) == ([0], [TOO_MANY_REQUESTS, TOO_MANY_REQUESTS])
 
 
 async def test_a_slow_observer_gets_each_value_of_each_leader_and_piles_up_little(

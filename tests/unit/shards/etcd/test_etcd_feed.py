@@ -10,7 +10,7 @@ from trio.testing import MockClock
 
 from quorate.primitives.etcd_steps import Refusal
 from quorate.shards.etcd import backlog, crowd, feed, watches
-from quorate.shards.etcd.refusals import NO_SPACE, TOO_MANY_REQUESTS
+from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS
 from quorate.shards.etcd.slices import SLICE_STEPS
 from quorate.shards.etcd.spans import Spans
 from tests.helpers.etcd_stage import PROGRESS_S, settle, staged
@@ -287,4 +287,4 @@ async def test_a_reached_quota_refuses_new_watches_but_not_resumed_ones(autojump
         stage.settings = {"limits-": {"watches": 6}, "reached-": {"watches": 5}}
         client.watch(b"k")
         await settle()
-        assert [one.cancel_reason for one in client.answers] == [NO_SPACE, "", ""]
+        assert [one.cancel_reason for one in client.answers] == [TOO_MANY_REQUESTS, "", ""]

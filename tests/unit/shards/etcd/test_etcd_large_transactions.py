@@ -240,6 +240,15 @@ async def test_a_check_of_a_long_range_sees_what_changed_while_it_was_read(
     assert port.meanwhile is None
 
 
+@pytest.mark.parametrize("count", [0, 30])
+async def test_the_values_of_a_range_are_compared_page_by_page(port: SpacePort, count: int) -> None:
+    value = bytes(30_000)
+    await port.fill(count, value)
+    check = EtcdCheck(b"k", EtcdTarget.VALUE, EtcdRelation.EQUAL, 0, value, b"l")
+    assert (await run(port, EtcdPut(b"a"), checks=(check,))).held is bool(count)
+    assert len(port.asked) > count // 10
+
+
 @pytest.mark.long("scenarios")
 async def test_calls_about_a_removed_range_need_not_wait_until_it_is_cleaned_up(port: SpacePort) -> None:
     await port.fill(3500)

@@ -13,7 +13,7 @@ from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import PEER_VERSION, Hello, Purpose, decode_hello, encode_hello
 from quorate.shards.system.levels import FORMER_LEVELS, OWN_LEVELS, Levels, obstacle_to_level
-from quorate.shards.system.state import Member, NodeState
+from quorate.shards.system.state import LEVEL, Member, NodeState
 
 HELLO = Hello(
     PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), Levels(1, 7), 3
@@ -49,4 +49,4 @@ def test_the_level_can_be_raised_once_every_node_is_connected_and_knows_it() -> 
     assert "n3 runs a release that does not know level 2" in obstacle(states, levels, 2)
     assert not obstacle(states, {2: OWN_LEVELS, 3: OWN_LEVELS}, 2)
     assert not obstacle({**states, 3: lost}, {2: OWN_LEVELS}, 2)
-    assert "not 9" in obstacle(states, {}, 9)
+    assert f"not {LEVEL + 1}" in obstacle(states, {}, LEVEL + 1)
