@@ -9,6 +9,7 @@ from typing import Any, cast
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from quorate.ops.commands import status
 from quorate.ops.common import Common
@@ -16,8 +17,6 @@ from quorate.ops.exits import FAILED, UNAVAILABLE, Failure
 from quorate.primitives.errors import Unavailable
 from quorate.router.client.client import Client
 from quorate.shards.monitoring.leader_moves import ATTEMPTS_MAX, move_leadership
-
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 
 
 class Group:
@@ -44,14 +43,16 @@ class Group:
 
 
 @pytest.mark.parametrize("leaders", [(2,), (1, 2), (3, 1, 2)])
-async def test_a_transfer_that_fails_or_is_undone_unseen_is_repeated(leaders: tuple[int, ...]) -> None:
+async def test_a_transfer_that_fails_or_is_undone_unseen_is_repeated(
+    leaders: tuple[int, ...], autojump_clock: MockClock
+) -> None:
     group = Group(*leaders)
     assert await group.move_to(2)
     assert (group.leader, group.leaders) == (2, [])
     assert not await group.move_to(2)
 
 
-async def test_a_slow_election_is_waited_for(nursery: trio.Nursery) -> None:
+async def test_a_slow_election_is_waited_for(nursery: trio.Nursery, autojump_clock: MockClock) -> None:
     group = Group(None)
 
     async def elect() -> None:
@@ -62,7 +63,9 @@ async def test_a_slow_election_is_waited_for(nursery: trio.Nursery) -> None:
     assert await group.move_to(2)
 
 
-async def test_a_node_that_does_not_take_over_stops_writes_only_a_few_times() -> None:
+async def test_a_node_that_does_not_take_over_stops_writes_only_a_few_times(
+    autojump_clock: MockClock
+) -> None:
     group = Group(*[1] * (ATTEMPTS_MAX + 1))
     with pytest.raises(trio.TooSlowError):
         await group.move_to(2)
@@ -82,7 +85,7 @@ async def test_a_node_that_does_not_take_over_stops_writes_only_a_few_times() ->
 )
 async def test_status_prints_its_report_and_names_the_cause_of_missing_hashes(
     up: int, limit_s: float, hashes: str, code: int, text: str, monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
+    capsys: pytest.CaptureFixture[str], autojump_clock: MockClock
 ) -> None:  # fmt: skip
     nodes = [{"node": node, "name": f"n{node}", "connected": node <= up} for node in (1, 2, 3)]
     rows = [{"group": 0, "revision": 1, "rows": 1, "hash": digest} for digest in hashes]

@@ -9,6 +9,7 @@ from typing import Any, cast
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code, Overloaded, ProtocolError, Unavailable
@@ -19,7 +20,6 @@ from quorate.router.client.catalog import Catalog
 from quorate.router.client.driver import ClientDriver
 from quorate.router.client.namespaces import Namespaces
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 WORDS = "aabbcd"
 """The namespace in each slot. Slot N also has the name "nN"."""
 
@@ -99,7 +99,9 @@ async def namespaces(groups: Groups) -> list[tuple[str, int]]:
 
 
 @pytest.mark.parametrize("moved", MOVES)
-async def test_every_name_is_listed_whenever_slots_move_or_a_group_is_removed(moved: Map) -> None:
+async def test_every_name_is_listed_whenever_slots_move_or_a_group_is_removed(
+    moved: Map, autojump_clock: MockClock
+) -> None:
     for moment in range(1, 7):
         catalog = Catalog(cast(ClientDriver, Groups({moment: moved})))
         assert [one.name async for one in catalog.names("", "", None)] == [f"n{slot}" for slot in range(6)]
@@ -108,17 +110,19 @@ async def test_every_name_is_listed_whenever_slots_move_or_a_group_is_removed(mo
 @pytest.mark.parametrize(
     "event", [*MOVES, Unavailable("no leader"), Overloaded("busy"), ProtocolError("there is no group 1")]
 )
-async def test_every_namespace_is_counted_whenever_slots_move_or_a_group_is_away(event: Any) -> None:
+async def test_every_namespace_is_counted_whenever_slots_move_or_a_group_is_away(
+    event: Any, autojump_clock: MockClock
+) -> None:
     for moment in range(1, 7):
         assert await namespaces(Groups({moment: event})) == sorted(Counter(WORDS).items())
 
 
-async def test_namespaces_are_listed_although_slots_never_rest() -> None:
+async def test_namespaces_are_listed_although_slots_never_rest(autojump_clock: MockClock) -> None:
     groups = Groups({5: Map(1, 1, 1, 2, 2, 1), 11: Map(2, 1, 1, 2, 2, 1), 17: Map(2, 2, 1, 2, 2, 1)})
     assert [name for name, _ in await namespaces(groups)] == sorted(set(WORDS))
     assert groups.answers < 17
 
 
-async def test_a_node_that_cannot_list_namespaces_is_named_as_older() -> None:
+async def test_a_node_that_cannot_list_namespaces_is_named_as_older(autojump_clock: MockClock) -> None:
     with pytest.raises(ProtocolError, match=r"older release .* upgrade every node"):
         await namespaces(Groups({1: ProtocolError("there is no operation 'namespaces'")}))
