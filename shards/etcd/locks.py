@@ -6,6 +6,7 @@ first has the lock; the others wait until all keys before theirs are gone. """
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -33,10 +34,16 @@ from quorate.shards.etcd.messages import CLASSES, Fields, Message, decode
 from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.translation import encode_entry
+from quorate.shards.process.logs import log
 
 TTL_S: Final = 60
 """The lease of a caller that has brought none."""
-WITHDRAW_S: Final = 2.0
+WITHDRAW_S: Final = 5.0
+"""If the cluster removes no key for so long, those of callers that gave up stay. A caller may have come back
+through another node by then, and hold the lock by the same key."""
+KEYS_MAX: Final = 64
+KEY_BYTES_MAX: Final = 256 << 10
+"""One command removes so many of them. As many callers enter at a time."""
 NOT_LEADER: Final = "election: not leader"
 NO_LEADER: Final = "election: no leader"
 NO_KEY: Final = '"leader" field must be provided'
@@ -47,6 +54,10 @@ def _created_at(key: bytes, revision: int) -> EtcdCheck:
     return EtcdCheck(key, EtcdTarget.CREATE, EtcdRelation.EQUAL, revision)
 
 
+def _leaving(key: bytes, created: int) -> EtcdTransaction:
+    return EtcdTransaction((_created_at(key, created),), (EtcdDelete(key),))
+
+
 class Queues:
     """The callers that wait for locks and leaderships of one key space, each with its own key."""
 
@@ -54,6 +65,10 @@ class Queues:
         self._space: Final = space
         self._lines: Final = lines
         self._random: Final = random
+        self._entering: Final = trio.Semaphore(KEYS_MAX)
+        self._given_up: Final[OrderedDict[bytes, int]] = OrderedDict()
+        """The keys to remove, each with the revision that created it."""
+        self._removing: Final = trio.Lock()
 
     async def _enter(self, name: bytes, lease: int, value: bytes) -> tuple[bytes, int, int, EtcdEntry | None]:
         """Puts the caller's key, unless its lease has one here already. Returns the key, the revision at
@@ -62,9 +77,11 @@ class Queues:
             granted = await leases.grant(self._space, CLASSES["LeaseGrantRequest"](TTL=TTL_S), self._random)
             lease = granted["ID"]
         key = b"%b/%x" % (name, lease & 0xFFFFFFFFFFFFFFFF if lease >= 0 else lease)
-        revision, outcome = await self._space.transact(
-            EtcdTransaction((_created_at(key, 0),), (EtcdPut(key, value, lease),), (EtcdRange(key),))
-        )
+        self._given_up.pop(key, None)
+        async with self._entering:
+            revision, outcome = await self._space.transact(
+                EtcdTransaction((_created_at(key, 0),), (EtcdPut(key, value, lease),), (EtcdRange(key),))
+            )
         if outcome.held:
             return key, revision, lease, None
         entry: EtcdEntry = outcome.results[0].entries[0]
@@ -76,15 +93,27 @@ class Queues:
         try:
             yield
         except (trio.Cancelled, Failure):
-            with trio.CancelScope(shield=True, deadline=trio.current_time() + WITHDRAW_S):
-                await patiently(partial(self._leave, key, created))
+            self._given_up[key] = created
+            with trio.CancelScope(shield=True):
+                async with self._removing:
+                    while key in self._given_up:
+                        await self._remove_some()
             raise
 
-    async def _leave(self, key: bytes, created: int) -> int:
-        revision, _ = await self._space.transact(
-            EtcdTransaction((_created_at(key, created),), (EtcdDelete(key),))
-        )
-        return revision
+    async def _remove_some(self) -> None:
+        """Removes the first keys of callers that have given up."""
+        steps: list[EtcdTransaction] = []
+        size = 0
+        while self._given_up and len(steps) < KEYS_MAX and size < KEY_BYTES_MAX:
+            key, created = self._given_up.popitem(last=False)
+            steps.append(_leaving(key, created))
+            size += len(key)
+        with trio.move_on_after(WITHDRAW_S) as limit:
+            await patiently(partial(self._space.transact, EtcdTransaction(then=tuple(steps))))
+        if limit.cancelled_caught:
+            count = len(steps) + len(self._given_up)
+            self._given_up.clear()
+            log.warning("keys of etcd's clients that gave up a lock stay until their leases end", keys=count)
 
     # --- Lock -----------------------------------------------------------------------------------------
 
@@ -133,7 +162,8 @@ class Queues:
     async def resign(self, request: Message) -> Fields:
         """``Resign``"""
         leader = _leader_key(request)
-        return {"header": self._space.header(await self._leave(leader.key, leader.rev))}
+        revision, _ = await self._space.transact(_leaving(leader.key, leader.rev))
+        return {"header": self._space.header(revision)}
 
     async def leader(self, request: Message) -> Fields:
         """``Leader``"""
