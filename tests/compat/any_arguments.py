@@ -86,6 +86,8 @@ class Arguments:
             return [], self._etcd_transaction()
         if operation.name == "TRANSACT_LARGE":
             return [0], self._etcd_transaction()
+        if operation.name == "HOLD":  # Most numbers from answers are revisions of the group, and too high.
+            return [choose.randint(1, 2)], b""
         if count is None:
             count = choose.choice(operation.counts)
         args = [self._item(argument) for argument in operation.arguments[:count]]
