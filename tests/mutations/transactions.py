@@ -126,11 +126,13 @@ def _reads_the_former_state(patch: Patch) -> None:
         former.clear()
         for at, part in enumerate(decode_parts(body)):
             if part.kind == PartKind.QUERY:
-                former[at] = call(self, context, catalog.key[0], part, [])
+                former[at] = call(self, context, catalog.key[0], part, [], [])
         return run(self, context, catalog, body)
 
-    def stale(self: Transactions, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
-        return former.get(len(earlier)) or call(self, context, slot, part, earlier)
+    def stale(
+        self: Transactions, context: HostContext, slot: int, part: Part, before: list[Part], later: list[Part]
+    ) -> Result:
+        return former.get(len(before)) or call(self, context, slot, part, before, later)
 
     patch.setattr(Transactions, "_run", reading_first)
     patch.setattr(Transactions, "_call", stale)
