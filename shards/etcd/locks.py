@@ -11,14 +11,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
 from random import Random
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
 from quorate.primitives.etcd_steps import (
     EtcdCheck,
     EtcdDelete,
-    EtcdEntry,
+    EtcdFlag,
     EtcdPut,
     EtcdRange,
     EtcdRelation,
@@ -39,8 +39,7 @@ from quorate.shards.process.logs import log
 TTL_S: Final = 60
 """The lease of a caller that has brought none."""
 WITHDRAW_S: Final = 5.0
-"""If the cluster removes no key for so long, those of callers that gave up stay. A caller may have come back
-through another node by then, and hold the lock by the same key."""
+"""If the cluster removes no key for so long, those of callers that gave up stay."""
 KEYS_MAX: Final = 64
 KEY_BYTES_MAX: Final = 256 << 10
 """One command removes so many of them. As many callers enter at a time."""
@@ -54,8 +53,18 @@ def _created_at(key: bytes, revision: int) -> EtcdCheck:
     return EtcdCheck(key, EtcdTarget.CREATE, EtcdRelation.EQUAL, revision)
 
 
-def _leaving(key: bytes, created: int) -> EtcdTransaction:
-    return EtcdTransaction((_created_at(key, created),), (EtcdDelete(key),))
+def _leaving(check: EtcdCheck) -> EtcdTransaction:
+    return EtcdTransaction((check,), (EtcdDelete(check.key),))
+
+
+class _Place(NamedTuple):
+    """A caller's key in a queue."""
+
+    key: bytes
+    lease: int
+    created: int
+    put: int
+    """The revision at which this call put the key; 0: the lease had the lock before, so the key must stay."""
 
 
 class Queues:
@@ -67,49 +76,55 @@ class Queues:
         self._random: Final = random
         self._entering: Final = trio.Semaphore(KEYS_MAX)
         self._given_up: Final[OrderedDict[bytes, int]] = OrderedDict()
-        """The keys to remove, each with the revision that created it."""
+        """The keys to remove, each with the revision at which its caller put it."""
         self._removing: Final = trio.Lock()
 
-    async def _enter(self, name: bytes, lease: int, value: bytes) -> tuple[bytes, int, int, EtcdEntry | None]:
-        """Puts the caller's key, unless its lease has one here already. Returns the key, the revision at
-        which it was created, the lease, and the former entry."""
+    async def _enter(self, name: bytes, lease: int, value: bytes | None) -> _Place:
+        """Puts the caller's key. If its lease has one already, that keeps its place, and its value if
+        ``value`` is None. It is put all the same: an earlier call may have given it up, at any node, and
+        that removal must miss it now."""
         if not lease:
             granted = await leases.grant(self._space, CLASSES["LeaseGrantRequest"](TTL=TTL_S), self._random)
             lease = granted["ID"]
         key = b"%b/%x" % (name, lease & 0xFFFFFFFFFFFFFFFF if lease >= 0 else lease)
-        self._given_up.pop(key, None)
+        put = EtcdPut(key, value or b"", lease)
+        again = put._replace(flags=EtcdFlag.KEEP_VALUE) if value is None else put
         async with self._entering:
             revision, outcome = await self._space.transact(
-                EtcdTransaction((_created_at(key, 0),), (EtcdPut(key, value, lease),), (EtcdRange(key),))
+                EtcdTransaction((_created_at(key, 0),), (put,), (again, EtcdRange(key)))
             )
         if outcome.held:
-            return key, revision, lease, None
-        entry: EtcdEntry = outcome.results[0].entries[0]
-        return key, entry.create_revision, lease, entry
+            return _Place(key, lease, revision, revision)
+        created: int = outcome.results[1].entries[0].create_revision
+        before = EtcdRange(*below(name), limit=1, flags=EtcdFlag.KEYS_ONLY, max_create=created - 1)
+        must_wait = (await patiently(partial(self._space.range, before))).page.entries
+        return _Place(key, lease, created, revision if must_wait else 0)
 
     @asynccontextmanager
-    async def _withdrawing(self, key: bytes, created: int) -> AsyncIterator[None]:
+    async def _withdrawing(self, place: _Place) -> AsyncIterator[None]:
         """Removes the caller's key if the block fails or is cancelled."""
         try:
             yield
         except (trio.Cancelled, Failure):
-            self._given_up[key] = created
-            with trio.CancelScope(shield=True):
-                async with self._removing:
-                    while key in self._given_up:
-                        await self._remove_some()
+            if place.put > self._given_up.get(place.key, 0):
+                self._given_up[place.key] = place.put
+                with trio.CancelScope(shield=True):
+                    async with self._removing:
+                        while place.key in self._given_up:
+                            await self._remove_some()
             raise
 
     async def _remove_some(self) -> None:
-        """Removes the first keys of callers that have given up."""
+        """Removes the first keys of callers that have given up. The node does that with its own rights,
+        since a caller may have lost its own."""
         steps: list[EtcdTransaction] = []
         size = 0
         while self._given_up and len(steps) < KEYS_MAX and size < KEY_BYTES_MAX:
-            key, created = self._given_up.popitem(last=False)
-            steps.append(_leaving(key, created))
+            key, put = self._given_up.popitem(last=False)
+            steps.append(_leaving(EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, put)))
             size += len(key)
         with trio.move_on_after(WITHDRAW_S) as limit:
-            await patiently(partial(self._space.transact, EtcdTransaction(then=tuple(steps))))
+            await patiently(partial(self._space.keeper.transact, EtcdTransaction(then=tuple(steps))))
         if limit.cancelled_caught:
             count = len(steps) + len(self._given_up)
             self._given_up.clear()
@@ -119,13 +134,13 @@ class Queues:
 
     async def lock(self, request: Message) -> Fields:
         """``Lock``"""
-        key, created, _, _ = await self._enter(request.name, request.lease, b"")
-        async with self._withdrawing(key, created):
-            await self._lines.wait(self._space, request.name, created)
-            found = await patiently(partial(self._space.range, EtcdRange(key)))
-        if [entry.create_revision for entry in found.page.entries] != [created]:
+        place = await self._enter(request.name, request.lease, None)
+        async with self._withdrawing(place):
+            await self._lines.wait(self._space, request.name, place.created)
+            found = await patiently(partial(self._space.range, EtcdRange(place.key)))
+        if [entry.create_revision for entry in found.page.entries] != [place.created]:
             raise Failure(Status.UNKNOWN, EXPIRED)  # The lease has ended while the caller waited.
-        return {"header": self._space.header(found.revision), "key": key}
+        return {"header": self._space.header(found.revision), "key": place.key}
 
     async def unlock(self, request: Message) -> Fields:
         """``Unlock``"""
@@ -136,33 +151,27 @@ class Queues:
 
     async def campaign(self, request: Message) -> Fields:
         """``Campaign``"""
-        name, value = request.name, request.value
-        key, created, lease, former = await self._enter(name, request.lease, value)
-        if former is not None and former.value != value:
-            await self._proclaim(key, created, lease, value)
-        async with self._withdrawing(key, created):
-            revision = await self._lines.wait(self._space, name, created)
-        leader = {"name": name, "key": key, "rev": created, "lease": lease}
+        place = await self._enter(request.name, request.lease, request.value)
+        async with self._withdrawing(place):
+            revision = await self._lines.wait(self._space, request.name, place.created)
+        leader = {"name": request.name, "key": place.key, "rev": place.created, "lease": place.lease}
         return {"header": self._space.header(revision), "leader": leader}
-
-    async def _proclaim(self, key: bytes, created: int, lease: int, value: bytes) -> int:
-        revision, outcome = await self._space.transact(
-            EtcdTransaction((_created_at(key, created),), (EtcdPut(key, value, lease),))
-        )
-        if not outcome.held:
-            raise Failure(Status.UNKNOWN, NOT_LEADER)
-        return revision
 
     async def proclaim(self, request: Message) -> Fields:
         """``Proclaim``"""
         leader = _leader_key(request)
-        revision = await self._proclaim(leader.key, leader.rev, leader.lease, request.value)
+        put = EtcdPut(leader.key, request.value, leader.lease)
+        revision, outcome = await self._space.transact(
+            EtcdTransaction((_created_at(leader.key, leader.rev),), (put,))
+        )
+        if not outcome.held:
+            raise Failure(Status.UNKNOWN, NOT_LEADER)
         return {"header": self._space.header(revision)}
 
     async def resign(self, request: Message) -> Fields:
         """``Resign``"""
         leader = _leader_key(request)
-        revision, _ = await self._space.transact(_leaving(leader.key, leader.rev))
+        revision, _ = await self._space.transact(_leaving(_created_at(leader.key, leader.rev)))
         return {"header": self._space.header(revision)}
 
     async def leader(self, request: Message) -> Fields:
