@@ -19,7 +19,7 @@ from quorate.primitives.records import U64
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.link import FAILED
-from quorate.shards.etcd.messages import Malformed, decode, encode
+from quorate.shards.etcd.messages import encode, request_of
 from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.refusals import TIMED_OUT, TOO_MANY_REQUESTS, refusal
 from quorate.shards.etcd.space import REQUEST_S, KeySpace
@@ -89,9 +89,9 @@ class Renewals:
         count = 0
         while (data := await exchange.receive()) is not None:
             try:
-                lease: int = decode("LeaseKeepAliveRequest", data).ID
-            except Malformed as error:
-                stream.failure = Failure(Status.INTERNAL, f"grpc: error unmarshalling request: {error}")
+                lease: int = request_of("LeaseKeepAliveRequest", data).ID
+            except Failure as failure:
+                stream.failure = failure
                 break
             if len(self._next.asked) >= BATCH_MAX:
                 await self._next.taken.wait()

@@ -13,7 +13,9 @@ from typing import Final
 import trio
 
 from quorate.primitives.etcd_machine import EtcdMachine
+from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
+from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.refusals import BAD_TOKEN, PERMISSION_DENIED, refusal
 from quorate.shards.etcd.space import NAME
 from quorate.shards.process.authenticator import Authenticator
@@ -22,6 +24,7 @@ from quorate.shards.system.access import Access, Right, right_for
 CHECK_S: Final = 1.0
 """How often the rights behind open streams are looked at."""
 KNOWN_MAX: Final = 10_000
+LOG_IN: Final = "etcdserver: access control was switched on: log in and call again"
 
 
 class Rights:
@@ -93,6 +96,8 @@ class Rights:
             finally:
                 del self._streams[scope]
         if scope.cancelled_caught:
+            if not caller.user:  # Clients try again after this status, and then they log in.
+                raise Failure(Status.UNAVAILABLE, LOG_IN)
             raise refusal(self.denial(caller) or PERMISSION_DENIED)  # The right may be back by now.
 
     async def run(self) -> None:

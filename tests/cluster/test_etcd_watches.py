@@ -18,6 +18,7 @@ from quorate.bench.runs.scratch import free_port
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd.messages import encode
 from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS
+from quorate.shards.etcd.rights import LOG_IN
 from quorate.shards.etcd.source import NO_EVENTS
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
@@ -128,5 +129,8 @@ def test_a_node_that_can_get_no_events_ends_its_watches(nodes: Nodes, tmp_path: 
         wait_until(lambda: any(outcome(client)[0] for client in clients), GUARD_S)
         outcomes = [outcome(client) for client in clients]
         assert sorted(outcomes) == [(Status.OK, "")] * 3 + [(Status.UNAVAILABLE, NO_EVENTS)]
-        with pytest.raises(Refused, match="no replica"):
+        with pytest.raises(Refused) as ended:
             next(watches[outcomes.index((Status.UNAVAILABLE, NO_EVENTS))])
+        # The watch began without a user, so either reason may come first.
+        assert ended.value.status == Status.UNAVAILABLE
+        assert ended.value.text in (NO_EVENTS, LOG_IN)

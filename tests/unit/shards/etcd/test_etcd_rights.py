@@ -6,6 +6,7 @@ import pytest
 import trio
 import trio.testing
 
+from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.refusals import BAD_TOKEN, PERMISSION_DENIED
@@ -74,6 +75,19 @@ def test_a_stream_ends_when_the_right_is_lost_and_others_go_on() -> None:
             nursery.cancel_scope.cancel()
 
     trio.run(main, clock=trio.testing.MockClock(autojump_threshold=0))
+
+
+async def test_a_stream_from_before_access_control_ends_so_that_its_client_retries(autojump_clock) -> None:
+    cluster = Cluster()
+    cluster.access = cluster.access._replace(is_on=False)
+    rights = cluster.rights()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(rights.run)
+        with pytest.raises(Failure) as ended, rights.kept(Caller("10.0.0.1")):
+            cluster.access = cluster.access._replace(is_on=True)
+            await trio.sleep_forever()
+        nursery.cancel_scope.cancel()
+    assert ended.value.code == Status.UNAVAILABLE
 
 
 def test_a_stream_does_not_begin_without_the_right() -> None:
