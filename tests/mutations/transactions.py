@@ -106,8 +106,8 @@ def _sends_events(patch: Patch) -> None:
 def _unmet_condition(patch: Patch) -> None:
     call = Transactions._call
 
-    def blind(self: Transactions, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
-        code, result = call(self, context, slot, part, earlier)
+    def blind(self: Transactions, context: HostContext, slot: int, part: Part, *rest: Any) -> Result:
+        code, result = call(self, context, slot, part, *rest)
         is_missed = code == Code.CONDITION and part.type == MapMachine.TYPE and part.kind != PartKind.QUERY
         return Code.OK if is_missed else code, result
 
@@ -145,9 +145,9 @@ def _reads_the_former_state(patch: Patch) -> None:
 def _revisions_of_their_own(patch: Patch) -> None:
     call = Transactions._call
 
-    def later(self: Transactions, context: HostContext, slot: int, part: Part, earlier: list[Part]) -> Result:
-        context.revision = Revision(context.revision + bool(earlier))
-        return call(self, context, slot, part, earlier)
+    def later(self: Transactions, context: HostContext, slot: int, part: Part, *others: list[Part]) -> Result:
+        context.revision = Revision(context.revision + bool(others[0]))
+        return call(self, context, slot, part, *others)
 
     patch.setattr(Transactions, "_call", later)
 
