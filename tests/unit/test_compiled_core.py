@@ -4,21 +4,17 @@ from __future__ import annotations
 
 import ast
 import runpy
-import subprocess
-import sys
 from collections.abc import Callable
+from importlib.machinery import ExtensionFileLoader
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from quorate.primitives import machine
+from tests.compiled import IS_COMPILED
 
-_TRANSLATE = """
-import sys
-from mypyc.build import mypycify
-arguments = ["--config-file=pyproject.toml", *sys.argv[2:]]
-mypycify(arguments, multi_file=True, group_name="quorate", target_dir=sys.argv[1])
-"""
+ROOT = Path(__file__).parents[2]
 
 
 def _modules() -> list[str]:
@@ -37,19 +33,14 @@ def test_the_core_is_among_what_is_compiled_and_what_has_tasks_is_not() -> None:
         assert f"quorate/{path}" not in modules
 
 
-@pytest.mark.long("laboratory")
-def test_mypyc_takes_all_of_it_and_lets_machines_be_written_outside(tmp_path: Path) -> None:
-    done = subprocess.run(
-        [sys.executable, "-c", _TRANSLATE, str(tmp_path), *_modules()],
-        cwd=ROOT, capture_output=True, text=True, check=False, timeout=300,
-    )  # fmt: skip
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert list(tmp_path.rglob("*replica*.c"))
-    # Without them a class that is not compiled cannot derive from a compiled one.
-    (machine,) = tmp_path.rglob("*primitives___machine.c")
-    translated = machine.read_text(encoding="utf-8")
-    for name in ("Machine", "Context", "View", "Table", "TableView"):
-        assert f"machine___{name}_vtable_shadow" in translated
+@pytest.mark.skipif(not IS_COMPILED, reason="needs the compiled wheel")
+def test_the_wheel_has_all_of_it_compiled_and_lets_machines_be_written_outside() -> None:
+    for path in _modules():
+        spec = find_spec(path.removesuffix(".py").replace("/", "."))
+        assert spec is not None and isinstance(spec.loader, ExtensionFileLoader), path
+    for base in (machine.Machine, machine.Context, machine.View, machine.Table, machine.TableView):
+        derived = type("Derived", (base,), {})  # A compiled class that does not permit this raises here,
+        assert isinstance(derived.__new__(derived), base)  # or here.
 
 
 def _names_of_errors(function: ast.FunctionDef) -> dict[str, set[str]]:
