@@ -8,6 +8,7 @@ Each job is an entry of a map, with these fields:
 
     job      the pickled state; None for a job that has had its last run
     next     its next run, so that a scheduler unpickles only the jobs that are due; None if it is paused
+    written  when a program began to store the entry, in seconds of the wall clock
     last     the last run that was claimed
     claim    the id of that claim, by which a scheduler recognizes it after a lost answer
 """
@@ -71,6 +72,8 @@ class _Claim:
     after: dict[str, Any]
     call: Future[Any]
     """The compare-and-set; or, if the outcome of that is unknown, a read of the entry."""
+    waits_since: float
+    """The time from here to the answer was spent waiting for the cluster, so it is no misfire."""
     ask_at: datetime | None = None
     """When to read the entry, after a call that failed."""
     is_won: bool = False
@@ -118,6 +121,8 @@ class JobStore(BaseJobStore):
         self._heap: list[tuple[datetime, str]] = []
         """The items of ``_due_at``, and outdated ones."""
         self._claims: Final[dict[str, _Claim]] = {}
+        self._repeated: Final[dict[str, float]] = {}
+        """The ``waits_since`` of claims that took no effect, and are made again."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
 
     # --- Calls of programs ----------------------------------------------------------------------------
@@ -192,7 +197,8 @@ class JobStore(BaseJobStore):
 
     def _record(self, job: Any, **changes: Any) -> dict[str, Any]:
         state = {**job.__getstate__(), **changes}
-        return {"job": pickle.dumps(state, self.pickle_protocol), "next": _utc(state["next_run_time"])}
+        job = pickle.dumps(state, self.pickle_protocol)
+        return {"job": job, "next": _utc(state["next_run_time"]), "written": time.time()}
 
     def _advanced(self, job: Any, following: datetime | None) -> dict[str, Any]:
         if following is None:
@@ -271,6 +277,7 @@ class JobStore(BaseJobStore):
 
     def _read_changes(self) -> None:
         for job_id in self._mirror.update() if self._scheduler is not None else self._list():
+            self._repeated.pop(job_id, None)
             self._schedule(job_id)
         if len(self._heap) > 2 * len(self._due_at) + 100:
             self._heap = sorted((at, job_id) for job_id, at in self._due_at.items())
@@ -306,7 +313,7 @@ class JobStore(BaseJobStore):
 
     def _claim(self, job_id: str, now: datetime) -> _Claim | None:
         """Begins to claim the due runs of a job. Returns None if this program cannot run it."""
-        stored = self._mirror.entries[job_id]
+        stored, waits_since = self._mirror.entries[job_id], self._repeated.pop(job_id, None)
         try:
             job = self._load(_ClaimedJob, stored.value)
             if self._scheduler is not None:
@@ -320,7 +327,13 @@ class JobStore(BaseJobStore):
             return None
         ttl = _ttl(after)
         call = self._client.submit(self._jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
-        return _Claim(job, stored, after, call)
+        return _Claim(job, stored, after, call, waits_since or time.time() - self._delay_of(job))
+
+    def _delay_of(self, job: _ClaimedJob) -> float:
+        """For how long a job was due while its entry was on its way to this scheduler."""
+        record: Any = self._mirror.entries[job.id].value
+        since = max(job.run_times[0].timestamp(), record.get("written", 0), self._mirror.began_at)
+        return float(max(0.0, self._mirror.arrivals[job.id] - since))
 
     def _settle(self, job_id: str, claim: _Claim, now: datetime) -> None:
         """Takes the answer to a claim, if there is one. Drops the claim if it is lost."""
@@ -342,9 +355,12 @@ class JobStore(BaseJobStore):
                 self._report_lost(claim, "the answer to its claim was lost, and the job has changed since")
         if answer is True:
             claim.is_won = True
+            if claim.job.misfire_grace_time is not None:  # Only this copy of the job gets more.
+                claim.job.misfire_grace_time += time.time() - claim.waits_since
             return
         self._drop(job_id)
         if isinstance(answer, Entry):  # The claim took no effect, so no event will come.
+            self._repeated[job_id] = claim.waits_since
             self._schedule(job_id)
 
     def _drop(self, job_id: str) -> None:

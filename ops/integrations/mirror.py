@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any, Final
@@ -27,6 +28,10 @@ class Mirror:
         self._inbox: _Inbox | None = None
         self.entries: Final[dict[Any, Event]] = {}
         """The last event of each key that has an entry, with its value and revision."""
+        self.arrivals: Final[dict[Any, float]] = {}
+        """When each of these events arrived, by the wall clock."""
+        self.began_at = 0.0
+        """When the watch was asked for."""
         self.is_listed = False
         """Whether ``entries`` has been complete at some time."""
 
@@ -34,7 +39,7 @@ class Mirror:
         """Applies the changes that have arrived, and returns their keys. Does not wait for the cluster.
         Raises the error that ended the watch, unless listing again cures it; the next call tries again."""
         if self._inbox is None:
-            self._inbox = _Inbox(self._client, self._source, self._wake)
+            self._inbox, self.began_at = _Inbox(self._client, self._source, self._wake), time.time()
         inbox = self._inbox
         try:
             events = inbox.take()
@@ -50,12 +55,13 @@ class Mirror:
         if not inbox.is_applied:
             changed.update(self.entries)
             self.entries.clear()
+            self.arrivals.clear()
             inbox.is_applied = self.is_listed = True
-        for key, event in events.items():
-            if event is None:
-                del self.entries[key]
+        for key, arrival in events.items():
+            if arrival is None:
+                del self.entries[key], self.arrivals[key]
             else:
-                self.entries[key] = event
+                self.entries[key], self.arrivals[key] = arrival
         return changed
 
     def close(self) -> None:
@@ -76,7 +82,7 @@ class _Inbox:
         self._client: Final = client
         self._wake: Final = wake
         self._lock: Final = threading.Lock()
-        self._events: dict[Any, Event | None] = {}
+        self._events: dict[Any, tuple[Event, float] | None] = {}
         """None for a key that was removed."""
         self._known: Final[set[Any]] = set()
         """The keys that the mirror has."""
@@ -86,7 +92,7 @@ class _Inbox:
         self._call.add_done_callback(self._ended)
         self.is_applied = False
 
-    def take(self) -> dict[Any, Event | None] | None:
+    def take(self) -> dict[Any, tuple[Event, float] | None] | None:
         """Returns the events since the last call, or None while the listing is incomplete."""
         if self._call.done():
             if self._watch is not None:
@@ -111,7 +117,7 @@ class _Inbox:
             if event.kind == "progress":
                 self._is_listed = True
             elif event.kind in ("listed", "put"):
-                self._events[event.key] = event
+                self._events[event.key] = event, time.time()
             elif event.key in self._known:
                 self._events[event.key] = None
             else:

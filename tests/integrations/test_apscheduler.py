@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import pickle
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
+from functools import partial
+from types import SimpleNamespace
 from typing import Any, Final
 
 import pytest
+import trio
 from apscheduler.events import EVENT_JOB_EXECUTED
 from apscheduler.executors.debug import DebugExecutor
 from apscheduler.jobstores.base import JobLookupError
 from apscheduler.schedulers.background import BackgroundScheduler
 from apscheduler.schedulers.base import BaseScheduler
 
+import quorate
 from quorate import SessionLost
 from quorate.apscheduler import JobStore
 from quorate.ops.integrations.clients import shared_client
@@ -195,6 +200,33 @@ def test_a_run_is_executed_once_if_the_answer_to_its_claim_is_lost(shop: Shop, t
     shop.step(scheduler, lambda: shop.runs)
     shop.catch_up(scheduler)
     assert shop.runs == [("job", PAST)]
+
+
+@pytest.mark.parametrize("slow", ["put_if_absent", "replace"], ids=["adding", "claiming"])
+def test_time_spent_waiting_for_the_cluster_is_no_misfire(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, slow: str
+) -> None:
+    """The clock of the store jumps by an hour during one call, and the job is that late for the executor."""
+    scheduler, behind = shop.scheduler(Stepped), [3600.0]
+    clock = SimpleNamespace(time=lambda: time.time() - behind[0], monotonic=time.monotonic)
+    for module in ("apscheduler", "mirror"):
+        monkeypatch.setattr(f"quorate.ops.integrations.{module}.time", clock)
+    shop.catch_up(scheduler)
+    original = getattr(quorate.Map, slow)
+
+    async def call(self: Any, key: str, *arguments: Any, **options: Any) -> Any:
+        if key == "on time":
+            await trio.sleep(0.05)
+            behind[0] = 0
+        return await original(self, key, *arguments, **options)
+
+    due = datetime.now(UTC) - timedelta(hours=1)
+    add = partial(scheduler.add_job, "builtins:int", "date", misfire_grace_time=600)
+    add(id="late", run_date=due - timedelta(hours=1))
+    monkeypatch.setattr(quorate.Map, slow, call)
+    add(id="on time", run_date=due)
+    shop.catch_up(scheduler)
+    assert shop.runs == [("on time", due)]
 
 
 def test_a_scheduler_that_shuts_down_gives_back_the_runs_that_it_has_not_submitted(shop: Shop) -> None:
