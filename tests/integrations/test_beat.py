@@ -8,18 +8,22 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from copy import copy
 from datetime import UTC, datetime, timedelta
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
+import celery.beat
 import pytest
 from celery import Celery, signals
 from celery.schedules import BaseSchedule, crontab
 
 from quorate.celery import Scheduler
 from quorate.ops.integrations.celery import beat
-from quorate.ops.integrations.celery.timetable import Periodic, Timetable
+from quorate.ops.integrations.celery.schedules import resumed, skipped_runs
+from quorate.ops.integrations.celery.timetable import LastRun, Periodic, Timetable
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -190,6 +194,47 @@ def test_after_an_outage_one_run_is_sent_and_the_others_are_listed(
     (missed,) = shop.timetable.missed()
     assert (missed.reason, missed.at, missed.runs) == ("skipped", first, 49)
     assert shop.runs == [("shop.report", 1)]
+
+
+def test_an_entry_that_returns_waits_for_its_time(shop: Shop) -> None:
+    entries = {"night": {"task": "shop.night", "schedule": crontab(0, 4)}}
+    shop.sender(entries).close()
+    shop.sender({}).close()
+    assert shop.timetable.last_runs() == {}
+    shop.now += timedelta(weeks=2)
+    shop.sender(entries)
+    assert (shop.runs, shop.timetable.missed()) == ([], [])
+
+
+@pytest.mark.parametrize("change", [datetime(2030, *day, 1, tzinfo=UTC) for day in ((3, 31), (10, 27))])
+@pytest.mark.parametrize(
+    "schedule", [1200, crontab("*/20"), crontab(30), crontab(30, 2), crontab(0, "0,4")], ids=repr
+)
+def test_over_a_change_of_clocks_an_outage_lists_what_a_running_beat_sends(
+    shop: Shop, change: datetime, schedule: Any
+) -> None:
+    app = shop.app(timezone="Europe/Berlin")
+    source = Scheduler.Entry("night", "shop.night", schedule=copy(schedule), app=app)
+    runs = [LastRun(change - timedelta(days=1, hours=2), 0, "")]
+    for minutes in range(0, 54 * 60, 10):
+        shop.now = runs[0].at + timedelta(minutes=minutes)
+        if resumed(source, runs[-1]).is_due().is_due:
+            runs.append(LastRun(shop.now, 0, ""))
+    assert not any(skipped_runs(source, *pair) for pair in pairwise(runs))
+    missed = skipped_runs(source, runs[0], runs[-1])
+    assert (missed.at, missed.runs) == (runs[1].at, len(runs) - 2)
+
+
+def test_tools_that_patch_apply_entry_see_each_run(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:
+    original = celery.beat.Scheduler.apply_entry
+
+    def monitored(scheduler: Any, entry: Any, **options: Any) -> None:
+        entry.options["headers"]["monitor"] = entry.name
+        original(scheduler, entry, **options)
+
+    monkeypatch.setattr(celery.beat.Scheduler, "apply_entry", monitored)
+    shop.later(shop.sender(HOURLY), hours=1)
+    assert [message["monitor"] for message in shop.sent] == ["report"]
 
 
 def test_only_the_newest_missed_runs_are_kept(shop: Shop, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,16 +10,16 @@ from __future__ import annotations
 import threading
 import time
 from concurrent.futures import Future
-from copy import copy
 from dataclasses import asdict, dataclass, replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime
 from typing import Any, Final
 from uuid import uuid4
 
-from celery import beat, schedules
+from celery import beat
 from celery.utils.log import get_logger
 from kombu.common import ignore_errors
 
+from quorate.ops.integrations.celery.schedules import changed, resumed, skipped_runs, utc
 from quorate.ops.integrations.celery.timetable import (
     LAST,
     MISSED,
@@ -46,7 +46,6 @@ IDLE_S: Final = 30.0
 a message is not sent a second time."""
 HISTORY_S: Final = 60.0
 KEPT_MISSED: Final = 1000
-MAX_COUNTED: Final = 10_000
 STEPS: Final = 100
 """For one transaction, which may have 128."""
 
@@ -96,6 +95,7 @@ class Scheduler(beat.Scheduler):
         self._unconfirmed: str | None = None
         """A run that was sent, and whose note is still to be removed."""
         self._sent_at = time.monotonic()
+        self._error: Exception | None = None
         self._is_ticking = False
         super().__init__(app, *args, **kwargs)
 
@@ -206,8 +206,6 @@ class Scheduler(beat.Scheduler):
         for name in self._mirror.update():
             self._added.pop(name, None)
             if (stored := self._mirror.entries.get(name)) is None:
-                if name not in self.data:
-                    self._last_runs.pop(name, None)
                 continue
             try:
                 check_name(name)
@@ -221,21 +219,25 @@ class Scheduler(beat.Scheduler):
 
     def _plan(self) -> None:
         """Makes the plans match the entries. It notes when it first sees an entry, because an interval must
-        not begin again with each new sender."""
+        not begin again with each new sender. It forgets the last run of an entry that is gone, so that the
+        entry waits for its time if it returns."""
         sources = {**self.data, **self._added}
         for name in self._plans.keys() - sources.keys():
             del self._plans[name]
-        first_seen = []
+        gone = self._last_runs.keys() - sources.keys()
+        steps: list[Put | Remove] = [Remove(LAST + name) for name in gone]
+        for name in gone:
+            del self._last_runs[name]
         for name, source in sources.items():
             if name in self._plans and self._plans[name].source is source:
                 continue
             if name not in self._last_runs:
-                last = LastRun(_utc(source.last_run_at), source.total_run_count, repr(source.schedule))
+                last = LastRun(utc(source.last_run_at), source.total_run_count, repr(source.schedule))
                 self._last_runs[name] = last
-                first_seen.append(Put(LAST + name, asdict(last)))
-            self._plans[name] = _Plan(source, _resumed(source, self._last_runs[name]))
-        for start in range(0, len(first_seen), STEPS):
-            self._write(*first_seen[start : start + STEPS])
+                steps.append(Put(LAST + name, asdict(last)))
+            self._plans[name] = _Plan(source, resumed(source, self._last_runs[name]))
+        for start in range(0, len(steps), STEPS):
+            self._write(*steps[start : start + STEPS])
 
     def _send_due(self) -> float:
         self._read_changes()
@@ -265,16 +267,16 @@ class Scheduler(beat.Scheduler):
         producer = self.producer  # Waits for the broker. Meanwhile the run stays due.
         self._check_lock()
         entry, before = plan.entry, self._last_runs[name]
-        last = LastRun(_utc(entry.default_now()), before.count + 1, repr(entry.schedule))
+        last = LastRun(utc(entry.default_now()), before.count + 1, repr(entry.schedule))
         task_id = str(entry.options.get("task_id") or uuid4())
         note = MissedRun(name, str(entry.task), last.at, "interrupted", number=last.count, task_id=task_id)
         key = _key(last.at)
         steps = [Put(LAST + name, asdict(last)), Put(SENDING + key, asdict(note))]
-        skipped = _skipped(entry, before, last)
+        skipped = skipped_runs(entry, before, last)
         if skipped is not None:
             steps.append(Put(MISSED + _key(skipped.at), asdict(skipped)))
         self._write(*steps)
-        self._last_runs[name], plan.entry = last, _resumed(plan.source, last)
+        self._last_runs[name], plan.entry = last, resumed(plan.source, last)
         if skipped is not None:
             logger.warning("beat: skipped %d runs of %r from %s on", skipped.runs, name, skipped.at)
         self._check_lock()
@@ -288,17 +290,27 @@ class Scheduler(beat.Scheduler):
 
     def _send(self, entry: Any, note: MissedRun, producer: Any) -> str | None:
         """Sends a run once: Celery's retry would repeat a message that the broker has. Returns the error."""
-        logger.info("Scheduler: Sending due task %s (%s)", entry.name, entry.task)
+        self._error = None
         try:
             headers = {**(entry.options.get("headers") or {}), "beat_run": note.number}
             options = {"retry": False, **entry.options, "task_id": note.task_id, "headers": headers}
-            self.apply_async(_changed(entry, options=options), producer=producer, advance=False)
+            self.apply_entry(changed(entry, options=options), producer=producer)  # Monitoring tools patch it.
         except Exception as error:
             logger.exception("beat: cannot send run %d of %r", note.number, entry.name)
+            self._error = error
+        if self._error is not None:
             self._disconnect()
-            return str(error)[:500]
+            return str(self._error)[:500]
         self._sent_at = time.monotonic()
         return None
+
+    def apply_async(self, *args: Any, **kwargs: Any) -> Any:
+        """Sends an entry, and notes the error, which ``apply_entry`` only logs."""
+        try:
+            return super().apply_async(*args, **kwargs)
+        except Exception as error:
+            self._error = error
+            raise
 
     def _disconnect(self) -> None:
         """Has the base class connect again for the next message."""
@@ -338,49 +350,3 @@ def _report_invalid(name: object, error: Exception) -> None:
 def _key(at: datetime) -> str:
     """Returns a new key for a run. Keys are in the order of their times."""
     return f"{at.isoformat(timespec='microseconds')} {uuid4().hex}"
-
-
-def _utc(at: datetime) -> datetime:
-    """Celery takes a time without a zone for UTC."""
-    return at.replace(tzinfo=UTC) if at.tzinfo is None else at.astimezone(UTC)
-
-
-def _in_zone_of(entry: Any, at: datetime) -> datetime:
-    """Some versions of Celery match a crontab against the last run in the zone that this time has."""
-    zone = entry.default_now().tzinfo
-    return at.astimezone(UTC).replace(tzinfo=None) if zone is None else at.astimezone(zone)
-
-
-def _changed(entry: Any, **fields: Any) -> Any:
-    """Returns a copy of an entry with other fields. ``copy`` would take the app from their schedule."""
-    return type(entry)(**dict(entry, **fields))
-
-
-def _resumed(source: Any, last: LastRun) -> Any:
-    """Returns a copy of an entry that goes on after ``last``."""
-    return _changed(source, last_run_at=_in_zone_of(source, last.at), total_run_count=last.count)
-
-
-def _skipped(entry: Any, before: LastRun, last: LastRun) -> MissedRun | None:
-    """Returns the runs that were due between two runs, of an interval or a crontab that has not changed."""
-    if before.schedule != last.schedule:
-        return None
-    if type(entry.schedule) is schedules.schedule and entry.schedule.seconds > 0:
-        first = before.at + entry.schedule.run_every
-        due = (last.at - before.at) // entry.schedule.run_every
-    elif type(entry.schedule) is schedules.crontab:
-        first = at = _next_after(entry, before.at)
-        due = 0
-        while at <= last.at and due <= MAX_COUNTED:
-            at, due = _next_after(entry, at), due + 1
-    else:
-        return None
-    return MissedRun(entry.name, str(entry.task), first, "skipped", runs=due - 1) if due > 1 else None
-
-
-def _next_after(entry: Any, at: datetime) -> datetime:
-    """Returns when a crontab is due after a run. Celery only tells how long that is from now."""
-    table, local = copy(entry.schedule), _in_zone_of(entry, at)
-    table.app, table.tz, table.nowfun = entry.app, entry.schedule.tz, lambda: local
-    remaining: timedelta = table.remaining_estimate(local)
-    return at + remaining
