@@ -14,14 +14,20 @@ from importlib import import_module as _import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from quorate.ops.integrations.clients import SCHEMES as _SCHEMES
+from quorate.ops.integrations.clients import is_cluster_url as _is_cluster_url
 from quorate.ops.integrations.extras import needs as _needs
 
 with _needs("celery", "kombu"):
     from kombu.transport import TRANSPORT_ALIASES as _TRANSPORTS
+    from kombu.utils import url as _url
 
 if TYPE_CHECKING:
     from quorate.ops.integrations.celery.backend import Backend as Backend
     from quorate.ops.integrations.celery.beat import Scheduler as Scheduler
+    from quorate.ops.integrations.celery.database_beat import DatabaseScheduler as DatabaseScheduler
+    from quorate.ops.integrations.celery.tasks import WaitingTask as WaitingTask
+    from quorate.ops.integrations.celery.tasks import step as step
+    from quorate.ops.integrations.celery.tasks import waiting as waiting
     from quorate.ops.integrations.celery.timetable import LastRun as LastRun
     from quorate.ops.integrations.celery.timetable import MissedRun as MissedRun
     from quorate.ops.integrations.celery.timetable import Periodic as Periodic
@@ -29,12 +35,22 @@ if TYPE_CHECKING:
     from quorate.ops.integrations.celery.transport import Transport as Transport
 
 _MODULES: Final = {
-    "Backend": "backend", "Scheduler": "beat", "Transport": "transport",
+    "Backend": "backend", "Scheduler": "beat", "Transport": "transport", "DatabaseScheduler": "database_beat",
+    **dict.fromkeys(("WaitingTask", "step", "waiting"), "tasks"),
     **dict.fromkeys(("LastRun", "MissedRun", "Periodic", "Timetable"), "timetable"),
 }  # fmt: skip
 """Names that are imported when they are first used, so that a program loads only the parts that it runs."""
 
 _TRANSPORTS.update(dict.fromkeys(_SCHEMES, f"{__name__}:Transport"))
+_sanitize_url: Final = _url.sanitize_url
+
+
+def _sanitized(url: Any, *args: Any, **kwargs: Any) -> Any:
+    """kombu before 5.7 cannot read a URL with several hosts, and so ``celery report`` fails."""
+    return url if _is_cluster_url(url) and "@" not in url else _sanitize_url(url, *args, **kwargs)
+
+
+_url.sanitize_url = _sanitized
 
 
 def __getattr__(name: str) -> Any:
@@ -44,4 +60,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_MODULES})
+    return sorted({*globals(), *_MODULES} - {"DatabaseScheduler"})  # It loads only in a Django project.

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any, Final
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import Future, wait
+from typing import Any, Final, TypeVar
 
 from quorate.router.blocking.client import connect
 from quorate.router.blocking.handles import Client
+from quorate.router.blocking.waits import reached
+
+T = TypeVar("T")
 
 SCHEMES: Final = ("quorate", "quorates")
 CLIENT_OPTIONS: Final = ("session_timeout", "namespace", "name", "tls", "token", "plaintext_token", "tracing")
@@ -28,3 +33,29 @@ def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
     key = (url, *options.items())
     # No lock, which a fork could copy while it is held: a client that loses the race has never connected.
     return _clients.get(key) or _clients.setdefault(key, connect(url, **options))
+
+
+def call_each(
+    client: Client, window: int, method: Callable[..., T], arguments: Iterable[tuple[Any, ...]],
+    **options: Any,
+) -> list[T]:  # fmt: skip
+    """Calls a method with each tuple of arguments, ``window`` at a time. Calls that are under way together
+    share round trips and disk syncs. Returns the results in order, or raises the first error."""
+    calls: deque[Future[T]] = deque()
+    results = []
+
+    def finish_first() -> None:
+        reached(lambda seconds: bool(wait([calls[0]], seconds).done), None)
+        results.append(calls.popleft().result())
+
+    try:
+        for one in arguments:
+            calls.append(client.submit(method, *one, **options))
+            if len(calls) == window:
+                finish_first()
+        while calls:
+            finish_first()
+    finally:
+        for call in calls:
+            call.cancel()
+    return results

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 import pickle
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async
@@ -12,88 +14,148 @@ from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.management.base import BaseCommand, CommandError
 
-from quorate.ops.integrations.clients import shared_client
-from quorate.ops.integrations.settings import check_options, check_seconds
-from quorate.primitives.errors import SessionLost
+from quorate.ops.integrations.clients import call_each, shared_client
+from quorate.ops.integrations.outages import TRANSIENT, outage_of
+from quorate.ops.integrations.parts import LargeMap, is_large
+from quorate.ops.integrations.settings import check_options, check_seconds, time_to_live
+from quorate.primitives.errors import SessionLost, TooLarge
 from quorate.router.blocking.handles import Grant
 
 BUSY: Final = 75
 """The exit code of a command whose lock is taken: EX_TEMPFAIL."""
+LENIENT_S: Final = 1.0
+"""With ``outage_is_miss``, this stands for the connection timeout; see ``outages``."""
+REMOVALS: Final = 1000
+"""Those of ``delete_many`` that are under way at a time."""
+
+logger: Final = logging.getLogger("quorate.django")
 
 
 class Cache(BaseCache):
     """A cache in a map. ``add``, ``incr`` and ``touch`` are atomic, also through the loss of a node.
 
     ``LOCATION`` is the URL, by default ``QUORATE_URL`` of the environment. ``OPTIONS`` are the arguments of
-    ``quorate.blocking.connect``, ``call_timeout`` (10 s, then TimeoutError), and ``map``. By default each
-    ``KEY_PREFIX`` has its own map, and ``clear`` empties only that. Entries expire, but are never evicted.
+    ``quorate.blocking.connect``, ``call_timeout`` (10 s, then TimeoutError), ``outage_is_miss`` and ``map``.
+    By default each ``KEY_PREFIX`` has its own map, and ``clear`` empties only that. Entries expire, but are
+    never evicted. A value above 64 MiB is not stored, and its key's entry is removed.
     """
 
     def __init__(self, location: str, params: Mapping[str, Any]) -> None:
         super().__init__(params)
         options = params.get("OPTIONS", {})
-        check_options("the cache's OPTIONS", options, ("map", "call_timeout"))
+        check_options("the cache's OPTIONS", options, ("map", "call_timeout", "outage_is_miss"))
         self._wait: Final = check_seconds("the cache's call_timeout", options.get("call_timeout", 10))
+        self._is_lenient: Final = options.get("outage_is_miss", False)
+        if type(self._is_lenient) is not bool:
+            raise ValueError(f"the cache's outage_is_miss is {self._is_lenient!r}; give True or False")
         name = options.get("map", f"django cache {self.key_prefix}".strip())
-        self._map: Final = shared_client(location or None, options).map(name)
+        self._client: Final = shared_client(location or None, options)
+        self._large: Final = LargeMap(self._client, name)
+        self._map: Final = self._large.map
+        self._outage: Final = outage_of(self._client, name)
 
     def _key(self, key: Any, version: int | None) -> str | bytes:
         text: str = self.make_and_validate_key(key, version)
         return text if len(text.encode()) <= 1024 else hashlib.sha256(text.encode()).digest()
 
+    def _ask(self, miss: Any, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
+        """Makes a call. With ``outage_is_miss``, returns ``miss`` if the cluster does not serve it."""
+        if not self._is_lenient:
+            return method(*arguments, **options, timeout=self._wait)
+        try:
+            with self._outage.heeded(LENIENT_S):
+                return method(*arguments, **options, timeout=self._wait)
+        except TRANSIENT as error:
+            logger.warning("the cache takes an outage for a miss: %s", error)
+            return miss
+
     def get_backend_timeout(self, timeout: Any = DEFAULT_TIMEOUT) -> float | None:
         """Returns the time to live: None for ever, 0 for an entry that expires at once."""
         seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
-        return None if seconds is None else max(0.0, float(seconds))
+        return None if seconds is None else time_to_live(max(0.0, float(seconds)))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        stored = self._map.get(self._key(key, version), timeout=self._wait)
+        stored = self._ask(None, self._large.get, self._key(key, version))
         return default if stored is None else _decode(stored)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         wanted: dict[Any, Any] = {self._key(key, version): key for key in keys}
-        return {wanted[key]: _decode(v) for key, v in self._map.get_many(wanted, timeout=self._wait).items()}
+        return {wanted[key]: _decode(v) for key, v in self._ask({}, self._large.get_many, wanted).items()}
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
-        return self._map.contains(self._key(key, version), timeout=self._wait)
+        return bool(self._ask(False, self._map.contains, self._key(key, version)))
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             return not self.has_key(key, version)
-        return self._map.put_if_absent(self._key(key, version), _encode(value), ttl=ttl, timeout=self._wait)
+        return bool(self._ask(False, self._add, self._key(key, version), _encode(value), ttl))
+
+    def _add(self, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+        try:
+            with self._large.stored(key, value, ttl, timeout=timeout) as stored:
+                return self._map.put_if_absent(key, stored, ttl=ttl, timeout=timeout)
+        except TooLarge as error:
+            _report_dropped(key, error)
+            return False
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             self.delete(key, version)
         else:
-            self._map.put(self._key(key, version), _encode(value), ttl=ttl, timeout=self._wait)
+            self._ask(False, self._set, self._key(key, version), _encode(value), ttl)
+
+    def _set(self, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+        try:
+            self._large.put(key, value, ttl=ttl, timeout=timeout)
+        except TooLarge as error:
+            _report_dropped(key, error)
+            self._large.remove(key, timeout=timeout)  # Its former value is out of date.
+            return False
+        return True
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             self.delete_many(data, version)
-        else:
-            items: dict[Any, Any] = {self._key(key, version): _encode(value) for key, value in data.items()}
-            self._map.put_many(items, ttl=ttl, timeout=self._wait)
-        return []
+            return []
+        given = {self._key(key, version): key for key in data}
+        items = {key: _encode(data[own]) for key, own in given.items()}
+        return [given[key] for key in self._ask(given, self._set_many, items, ttl)]
+
+    def _set_many(self, items: dict[Any, int | bytes], ttl: float | None, *, timeout: float) -> list[Any]:
+        small: dict[Any, Any] = {key: value for key, value in items.items() if not is_large(value)}
+        self._map.put_many(small, ttl=ttl, timeout=timeout)
+        self._large.discard_former(small, timeout=timeout)
+        large = (key for key in items if key not in small)
+        return [key for key in large if not self._set(key, items[key], ttl, timeout=timeout)]
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             return self.delete(key, version)
-        return self._map.set_ttl(self._key(key, version), ttl, timeout=self._wait)
+        return bool(self._ask(False, self._large.set_ttl, self._key(key, version), ttl))
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        try:
-            return self._map.increment(self._key(key, version), delta, create=False, timeout=self._wait)
-        except KeyError:
-            raise ValueError(f"Key '{key}' not found; add it before you increment it") from None
+        total: int | None = None
+        with suppress(KeyError):
+            total = self._ask(None, self._map.increment, self._key(key, version), delta, create=False)
+        if total is None:
+            raise ValueError(f"Key '{key}' not found; add it before you increment it")
+        return total
 
     def delete(self, key: Any, version: int | None = None) -> bool:
-        return self._map.remove(self._key(key, version), timeout=self._wait)
+        return bool(self._ask(False, self._large.remove, self._key(key, version)))
+
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
+        self._ask(None, self._delete_many, {self._key(key, version) for key in keys})
+
+    def _delete_many(self, keys: Collection[Any], *, timeout: float) -> None:
+        call_each(self._client, REMOVALS, self._map.remove, zip(keys), timeout=timeout)
+        self._large.discard_former(keys, timeout=timeout)
 
     def clear(self) -> None:
-        self._map.clear(timeout=self._wait)
+        self._ask(None, self._map.clear)
+        self._ask(None, self._large.discard_former, None)
 
     # Django's own async versions work key by key, and its aincr reads and then writes.
     async def aincr(self, *args: Any, **kwargs: Any) -> Any:
@@ -104,6 +166,13 @@ class Cache(BaseCache):
 
     async def aset_many(self, *args: Any, **kwargs: Any) -> Any:
         return await sync_to_async(self.set_many)(*args, **kwargs)
+
+    async def adelete_many(self, *args: Any, **kwargs: Any) -> Any:
+        return await sync_to_async(self.delete_many)(*args, **kwargs)
+
+
+def _report_dropped(key: Any, error: TooLarge) -> None:
+    logger.warning("the cache drops the entry %r: %s. Keep it in a file or an object store", key, error)
 
 
 def _encode(value: Any) -> int | bytes:

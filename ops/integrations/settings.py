@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from quorate.ops.integrations.clients import CLIENT_OPTIONS
+from quorate.primitives.limits import TTL_MS_MAX
+
+SECONDS_MAX: Final = TTL_MS_MAX // 1000 - 3600
+"""The longest delay or time to live, with room for margins."""
 
 
 def check_options(place: str, options: Mapping[str, Any], own: Iterable[str] = ()) -> None:
@@ -22,3 +26,8 @@ def check_seconds(place: str, seconds: object) -> float:
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < math.inf:
         raise ValueError(f"{place} is {seconds!r}; give a number of seconds above 0")
     return float(seconds)
+
+
+def time_to_live(seconds: float | None) -> float | None:
+    """Returns None, which means for ever, for a time that is longer than the cluster can count."""
+    return None if seconds is None or seconds > SECONDS_MAX else float(seconds)

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 import math
+import threading
 import time
 from collections.abc import Callable
 from typing import Final
 
 _SECONDS: Final = 1.0
 """The longest time without a look for interrupts."""
+CHECK_SECONDS: Final = 0.25
+
+
+class _Thread(threading.local):
+    check: Callable[[], object] | None = None
+    """While it is set, the thread's waits call it every ``CHECK_SECONDS``. It ends them by raising."""
+
+
+this_thread: Final = _Thread()
 
 
 def reached(wait: Callable[[float], bool], seconds: float | None) -> bool:
@@ -19,8 +29,13 @@ def reached(wait: Callable[[float], bool], seconds: float | None) -> bool:
     """
     left = math.inf if seconds is None else seconds
     deadline = time.monotonic() + left
-    while not wait(min(left, _SECONDS)):
+    pause = CHECK_SECONDS
+    while not wait(min(left, pause)):
         left = deadline - time.monotonic()
         if left <= 0:
             return False
+        if this_thread.check is None:
+            pause = _SECONDS
+        else:
+            this_thread.check()
     return True

@@ -3,7 +3,7 @@
     python -m tests.integrations.soak --minutes 20 [--seed N] [--directory PATH]
 
 Afterwards every scheduled run must have been sent once or be listed as missed, every task must have run, and
-the queue must have completed each task once. A task may begin again only if a fault hit its worker or all
+the queue must have completed no task twice. A task may begin again only if a fault hit its worker or all
 nodes. The seed chooses the faults and their times; the processes themselves do not repeat exactly.
 """
 
@@ -91,7 +91,7 @@ class Soak:
         self.faults: Final = Counter[str]()
         self.problems: list[str] = []
         self.first_runs: dict[str, LastRun] = {}
-        self.completed = 0
+        self.submitted = self.completed = 0
         self._is_outage = False
 
     def ledger(self, what: str) -> list[Line]:
@@ -152,8 +152,9 @@ class Soak:
         for beat in self.beats:
             beat.process.wait(60)
         queue = self.timetable.client.work_queue(QUEUE)
-        wait_until(lambda: (stats := queue.stats()).completed == stats.submitted, 180, queue.stats)
-        self.completed = queue.stats().completed
+        wait_until(lambda: queue.size() == 0, 180, queue.stats)
+        stats = queue.stats()  # A task that was acknowledged too late is removed, and not completed.
+        self.submitted, self.completed = stats.submitted, stats.completed
 
     def judge(self) -> None:
         """Prints the figures, and adds to ``problems``."""
@@ -172,8 +173,9 @@ class Soak:
         self.problems += [f"task {task} has not run" for task in {*submitted, *began} - ended]
         result = self.soak_app.app.AsyncResult
         self.problems += [f"task {task} has no result" for task in ended if result(task).result != task]
-        if self.completed != len(began):
-            self.problems.append(f"the queue has completed {self.completed} of {len(began)} tasks")
+        if not self.completed <= self.submitted == len(began):
+            text = f"the queue got {self.submitted} tasks and completed {self.completed}; {len(began)} began"
+            self.problems.append(text)
         self.problems += self._check_repetitions(began)
         reasons = Counter[str]()
         for run in missed:

@@ -49,7 +49,7 @@ class Suite:
         """Runs the tests with the variables that ``environment`` returns, and with more ``arguments`` for
         pytest, such as ``-k chord``. Prints the counts. Returns 1 if a test fails unexpectedly, else 0."""
         cache = INSTALLED / f"{self.package}-{version(self.package)}"
-        python = _install(cache / "venv", self.needs)
+        python = install(cache / "venv", self.needs)
         archive = _download(cache / "source", self.package)
         with tempfile.TemporaryDirectory(prefix=f"{self.package}-suite-") as folder:
             source = _unpack(archive, Path(folder), self.files)
@@ -87,7 +87,7 @@ def judge(outcomes: Mapping[str, str], failing: Mapping[str, str]) -> int:
     return int(unexpected > 0 or not counts["passed"])
 
 
-def _install(folder: Path, needs: Sequence[str]) -> Path:
+def install(folder: Path, needs: Sequence[str]) -> Path:
     """Returns a Python that has this one's packages, and ``needs``."""
     python, installed = folder / "bin" / "python", folder / "needs.txt"
     wanted = "\n".join(needs)

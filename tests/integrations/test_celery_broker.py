@@ -11,7 +11,9 @@ from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
+from random import Random
 from typing import Any
+from uuid import UUID
 
 import pytest
 from amqp.exceptions import ChannelError, NotFound, PreconditionFailed
@@ -117,12 +119,43 @@ def test_higher_priorities_come_first_and_equal_ones_in_order(connect: Connect, 
 
 
 def test_a_message_above_the_limit_is_refused_with_the_remedy(connect: Connect) -> None:
+    with pytest.raises(quorate.TooLarge, match="can have 64 MiB; store the data elsewhere"):
+        send(connect(), bytes(65 << 20), retry=True)
+
+
+def test_the_parts_of_a_large_message_last_until_it_is_acknowledged_or_purged(
+    connect: Connect, quorate_client: quorate.blocking.Client
+) -> None:
+    connection, parts = connect(), quorate_client.sorted_map("celery/parts")
+    bodies = [Random(size).randbytes(size) for size in ((1 << 20) - 400, 1 << 20, (3 << 19) + 1)]
+    send(connection, *bodies, headers={"note": "kept"})
+    first, second = get(connection), get(connection)
+    first.ack()
+    second.requeue()
+    again = get(connection)
+    assert [first.body, again.body, again.headers] == [*bodies[:2], {"note": "kept"}]
+    again.ack()
+    assert JOBS(connection.default_channel).purge() == 1
+    assert parts.size() == 0
+
+
+def test_a_large_broadcast_reaches_each_local_queue(connect: Connect) -> None:
+    exchange, body = Exchange("news", "fanout"), Random(0).randbytes(1 << 20)
+    receivers = [Receiver(connect(), Queue(name, exchange, exclusive=True)) for name in "xy"]
+    Producer(connect(), exchange).publish(body)
+    assert [receiver.until(1) for receiver in receivers] == [[body]] * 2
+
+
+def test_times_beyond_what_the_cluster_counts_and_times_without_a_zone_are_taken(
+    connect: Connect, jobs: Any
+) -> None:
     connection = connect()
-    with pytest.raises(quorate.TooLarge, match=r"1,048,576 \(1 MiB\); store the data elsewhere"):
-        send(connection, bytes(1 << 20), retry=True)
-    send(connection, bytes((1 << 20) - 400))
-    send(connection, "x" * (2 << 20), compression="zlib")
-    assert [len(body) for body in rest(connection)] == [(1 << 20) - 400, 2 << 20]
+    for eta in ("2999-01-01T00:00:00+00:00", (datetime.now(UTC) + timedelta(hours=1)).isoformat()[:19]):
+        send(connection, eta, headers={"eta": eta, "id": eta})
+    send(connection, "lasts", expiration=sys.maxsize)
+    receiver = Receiver(connection)
+    connection.drain_events(timeout=sys.maxsize)
+    assert (receiver.until(1), jobs.stats().delayed) == (["lasts"], 2)
 
 
 def test_expired_messages_are_removed_without_a_consumer(connect: Connect, jobs: Any) -> None:
@@ -355,6 +388,39 @@ def test_only_temporary_queues_without_users_are_removed(
     assert [rest(staying, Queue(name)) for name in ("used", "kept")] == [["used"], ["kept"]]
 
 
+def test_a_queue_whose_consumer_has_gone_collects_nothing(
+    connect: Connect, quorate_client: quorate.blocking.Client
+) -> None:
+    exchange, leaving = Exchange("news", "fanout"), connect()
+    Receiver(leaving, Queue("gone", exchange, auto_delete=True))
+    staying = Receiver(connect(), Queue("here", exchange, auto_delete=True))
+    leaving.close()
+    wait_until(lambda: not quorate_client.sorted_map("celery/topology").count(prefix="user/gone/"))
+    Producer(connect(), exchange).publish("late")
+    assert staying.until(1) == ["late"]
+    assert quorate_client.work_queue("celery/queue/gone").size() == 0
+
+
+@pytest.mark.parametrize("durable", [False, True], ids=["before Celery 5.7", "since"])
+def test_a_queue_of_replies_lasts_as_long_as_its_process_and_not_a_day_longer(
+    connect: Connect, quorate_client: quorate.blocking.Client, monkeypatch: pytest.MonkeyPatch, durable: bool
+) -> None:
+    monkeypatch.setattr("quorate.ops.integrations.celery.broker.topology.REPLY_SECONDS", 0.001)
+    monkeypatch.setattr("quorate.ops.integrations.chores.PAUSE_S", 0.01)
+    replies = Queue(str(UUID(int=1)), durable=durable, auto_delete=True, expires=86_400)
+    caller, topology = connect(name="caller"), quorate_client.sorted_map("celery/topology")
+    client = caller.connection.cluster
+    replies(caller.default_channel).declare()
+    caller.close()
+    Producer(connect()).publish("result", routing_key=replies.name)
+    Receiver(connect())  # Any consumer sweeps.
+    assert rest(connect(), replies) == ["result"]
+    assert topology.count(prefix="user/") == 1
+    client.close()
+    wait_until(lambda: list(topology.keys()) == ["queue/jobs"])
+    assert not quorate_client.exists(f"celery/queue/{replies.name}")
+
+
 # --- Faults and forks ---------------------------------------------------------------------------------
 
 
@@ -370,6 +436,18 @@ def test_a_lost_session_requeues_messages_and_tells_their_consumer(
     again = Receiver(connection.ensure_connection())
     assert again.until(1) == [1]
     assert again.messages[0].delivery_info["redelivered"]
+
+
+def test_a_message_that_is_acknowledged_after_its_session_is_lost_does_not_come_again(
+    connect: Connect, jobs: Any
+) -> None:
+    connection = connect(name="loser")
+    send(connection, "slow")
+    message = get(connection)
+    connection.connection.cluster.session.lose()
+    message.ack()
+    assert rest(connection) == []
+    assert jobs.size() == 0
 
 
 def test_a_consumer_learns_of_lost_messages_if_another_lease_is_lost_first(
@@ -452,6 +530,7 @@ def test_a_forked_process_publishes_and_leaves_its_parents_messages_alone(
         ({"transport_options": {"eta_lead": "1"}}, "'eta_lead' is '1'; set it to a number of seconds"),
         ({"transport_options": {"attempts": 0}}, "'attempts' is 0; set it to a whole number from 1"),
         ({"transport_options": {"prefix": None}}, "'prefix' is None; set it to printable text"),
+        ({"transport_options": {"together": "shop"}}, "'together' is 'shop'; set it to a dict of queues"),
         ({"ssl": True}, "does not read broker_use_ssl; remove it, and use a URL such as quorates://"),
         ({"password": "secret"}, "no broker user or password; set the transport option 'token'"),
     ],

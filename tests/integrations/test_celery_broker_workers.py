@@ -164,14 +164,15 @@ def test_the_tasks_of_a_killed_worker_run_elsewhere_while_a_node_is_down(
 
 
 @pytest.mark.long("faults")
-def test_a_worker_that_loses_its_session_gets_its_tasks_again(
+def test_a_worker_that_loses_its_session_gets_its_unfinished_tasks_again(
     app: Any, start: Start, quorate_client: quorate.blocking.Client
 ) -> None:
     sent = [app.tasks["add"].delay(number, 0) for number in range(6)]
     app.tasks["lose_session"].apply_async(priority=9)
     start("w", "--pool=solo", "--without-mingle")
     assert results(sent) == list(range(6))
-    wait_until(lambda: quorate_client.counter("started").get() == 2)
+    wait_until(lambda: quorate_client.work_queue("celery/queue/celery").size() == 0)
+    assert quorate_client.counter("started").get() == 1
     assert app.control.ping(["w@test"], timeout=GUARD_S) == [{"w@test": {"ok": "pong"}}]
 
 

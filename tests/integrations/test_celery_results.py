@@ -65,7 +65,8 @@ def calls(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, Any]]:
         original = getattr(Map, how)
 
         def call(self: Map, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
-            made.append((name, arguments[0]))
+            if type(self) is Map:  # Sweeps of parts run in the background.
+                made.append((name, arguments[0]))
             return original(self, timeout, name, *arguments, **options)
 
         monkeypatch.setattr(Map, how, call)
@@ -146,8 +147,32 @@ def test_binary_results_and_pickled_result_objects_come_back(make_app: MakeApp) 
     assert pickle.loads(pickle.dumps(app.AsyncResult("task"))).get(GUARD_S) == bytes(2 << 20)
 
 
+def test_a_large_state_comes_back_whole_and_leaves_no_parts(app: Celery, quorate_client: Client) -> None:
+    parts, text = quorate_client.sorted_map("celery/results/parts"), "é" * (1 << 18)
+    app.backend.store_result("task", [text], "PROGRESS")
+    app.backend.mark_as_done("task", text)
+    app.backend.mark_as_done("task", text + "of a second run")
+    assert parts.count(prefix="used/") == 1
+    assert app.AsyncResult("task").get(GUARD_S) == app.backend.get_result("task") == text
+    app.AsyncResult("task").forget()
+    assert parts.size() == 0
+
+
+def test_a_header_in_parts_ends_its_chord(
+    app: Celery, quorate_client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.ops.integrations.parts.WHOLE_BYTES_MAX", 20)
+    parts = quorate_client.sorted_map("celery/results/parts")
+    _, requests = start_chord(app, 2)
+    for number, request in enumerate(requests):
+        finish(app, request, number)
+    assert [request.args for request in sent(app)] == [[[0, 1]]]
+    assert parts.count(prefix="used/") == len(requests)
+
+
+@pytest.mark.long("scenarios")
 def test_a_failure_that_is_too_large_is_stored_as_one_that_names_the_remedy(app: Celery) -> None:
-    app.backend.mark_as_failure("task", ValueError("x" * (1 << 20)))
+    app.backend.mark_as_failure("task", ValueError("x" * (65 << 20)))
     with pytest.raises(EncodeError, match=r"FAILURE of task task is too large.*object store"):
         app.AsyncResult("task").get(GUARD_S)
 

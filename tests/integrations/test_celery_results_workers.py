@@ -83,8 +83,8 @@ def test_a_caller_gets_progress_groups_and_the_failure_of_a_large_result(app: An
         assert notes.get("seen") == {"percent": 50}
         assert group(repeat.s("x", times) for times in range(30))().get(LONG) == ["x" * n for n in range(30)]
         with pytest.raises(EncodeError, match=r"too large for Quorate.*object store"):
-            repeat.delay("x", 1 << 20).get(LONG)
-        body = chord([repeat.s("x"), repeat.s("x", 1 << 20)], app.tasks["join"].s())()
+            repeat.delay("x", 65 << 20).get(LONG)
+        body = chord([repeat.s("x"), repeat.s("x", 65 << 20)], app.tasks["join"].s())()
         with pytest.raises(ChordError, match="too large for Quorate"):
             app.AsyncResult(body.id).get(LONG)
 

@@ -18,6 +18,7 @@ from django.core.cache.backends.base import CacheKeyWarning
 import quorate.blocking
 from quorate.django import Cache
 from quorate.ops.integrations.clients import shared_client
+from quorate.testing import Cluster
 from tests.helpers.waiting import wait_until
 
 pytestmark = pytest.mark.cluster
@@ -76,6 +77,70 @@ def test_timeouts_have_djangos_meaning(cache: Cache, quorate_client: quorate.blo
     cache.set("key", 4, 0)
     assert cache.add("key", 5, -1)
     assert "key" not in cache
+
+
+def test_a_timeout_beyond_what_the_cluster_counts_means_for_ever(cache: Cache) -> None:
+    cache.set("set", 1, sys.maxsize)
+    assert cache.add("added", 2, math.inf)
+    assert cache.touch("set", sys.maxsize)
+    assert cache.get_many(["set", "added"]) == {"set": 1, "added": 2}
+
+
+PAGE: Final = "x" * (1 << 20)
+
+
+@pytest.mark.parametrize(
+    "remove",
+    [
+        lambda cache: cache.set("page", 1), lambda cache: cache.set_many({"page": 1}),
+        lambda cache: cache.delete("page"), lambda cache: cache.delete_many(["page", "other"]),
+        lambda cache: cache.clear(),
+    ],
+    ids=["set", "set_many", "delete", "delete_many", "clear"],
+)  # fmt: skip
+def test_the_parts_of_a_large_entry_go_with_it(
+    cache: Cache, quorate_client: quorate.blocking.Client, remove: Any
+) -> None:
+    assert cache.add("page", PAGE)
+    assert not cache.add("page", PAGE + "y")
+    assert cache.get("page") == PAGE
+    remove(cache)
+    assert cache.get("page", 1) == 1
+    assert quorate_client.sorted_map("django cache/parts").size() == 0
+
+
+def test_touch_moves_the_end_of_all_parts(cache: Cache, quorate_client: quorate.blocking.Client) -> None:
+    parts = quorate_client.sorted_map("django cache/parts")
+    cache.set("page", PAGE, 600)
+    assert all(600 > (parts.ttl(key) or 0) - 11 > 0 for key in parts.keys())  # noqa: SIM118
+    assert cache.touch("page", None)
+    assert {parts.ttl(key) for key in parts.keys()} == {math.inf}  # noqa: SIM118
+
+
+def test_a_value_that_is_too_large_drops_its_entry(cache: Cache, caplog: pytest.LogCaptureFixture) -> None:
+    cache.set_many({"set": 1, "many": 2})
+    huge = bytes(65 << 20)
+    cache.set("set", huge)
+    assert not cache.add("added", huge)
+    assert cache.set_many({"many": huge, "small": 3}) == ["many"]
+    assert cache.get_many(["set", "added", "many", "small"]) == {"small": 3}
+    assert "at most 64 MiB are stored. Keep it in a file" in caplog.text
+
+
+@pytest.mark.long("faults")
+def test_an_outage_can_be_a_miss(cache: Cache, quorate_url: str, quorate_cluster: Cluster) -> None:
+    lenient = Cache(quorate_url, {"OPTIONS": {"outage_is_miss": True, "call_timeout": 3600}})
+    cache.set("key", 1)
+    quorate_cluster.kill()
+    try:
+        assert (lenient.get("key", 0), lenient.get_many(["key"]), "key" in lenient) == (0, {}, False)
+        assert not (lenient.add("new", 1) or lenient.touch("key") or lenient.delete("key"))
+        assert (lenient.set_many({"key": 2}), lenient.get_or_set("key", 3)) == (["key"], 3)
+        with pytest.raises(ValueError, match="not found"):
+            lenient.incr("key")
+    finally:
+        quorate_cluster.heal().wait()
+    wait_until(lambda: lenient.get("key") == 1)
 
 
 def test_clear_empties_only_its_own_cache(cache: Cache, quorate_url: str) -> None:

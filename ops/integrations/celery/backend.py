@@ -7,6 +7,7 @@ import operator
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
@@ -21,16 +22,21 @@ from kombu.utils.encoding import bytes_to_str
 from quorate.ops.integrations.celery.results.chords import DONE_SECONDS, Chords, Shape, ids_in, shape_of
 from quorate.ops.integrations.celery.results.options import read_options
 from quorate.ops.integrations.celery.results.recovery import guard_chord_task
-from quorate.ops.integrations.celery.results.retries import is_transient, logger, retrying
+from quorate.ops.integrations.celery.results.retries import BackendDown, is_transient, logger, retrying
 from quorate.ops.integrations.celery.results.waiting import KeyFollower
 from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.outages import outage_of
+from quorate.ops.integrations.parts import LargeMap
+from quorate.ops.integrations.settings import time_to_live
 from quorate.primitives.errors import TooLarge
 
 Meta = dict[str, Any]
 """Celery's record of a task: ``status``, ``result``, ``traceback`` and more."""
 
-FIRST_READ_SECONDS: Final = 5.0
-"""A wait with a shorter limit gives its first read this long, so ``get(timeout=0)`` finds a finished task."""
+FIRST_READ_SECONDS: Final = 1.0
+"""A wait with a shorter limit gives its first read this long, so that it finds a finished task."""
+LOOK_SECONDS: Final = 5.0
+"""The same for ``get(timeout=0)``, which asks whether the task has finished."""
 SMALL_PAYLOAD: Final = 16_384
 """A state up to this length is replaced in one round trip, by a command that carries the old and the new."""
 
@@ -67,14 +73,17 @@ class Backend(BaseKeyValueStoreBackend):
         try:
             self._options: Final = read_options(settings)
             self._client: Final = shared_client(url, settings)
-            self._entries: Final = self._client.map(self._options.map)
+            self._large: Final = LargeMap(self._client, self._options.map)
         except (TypeError, ValueError, TooLarge) as error:
             raise ImproperlyConfigured(f"Quorate's result backend: {error}") from error
         super().__init__(app, url=url, expires=expires, **kwargs)
         self._ttl: Final = self._ttl_of("result_expires", self.expires)
         self._failure_ttl: Final = self._ttl_of("result_failure_expires")
         self._chord_ttl: Final = self._ttl_of("result_chord_expires")
-        self._chords: Final = Chords(self._entries, self._options, self._chord_ttl)
+        self._outage: Final = outage_of(self._client, self._options.map)
+        self._heeds_outages: Final = "call_timeout" not in settings
+        self._insist: Final = partial(retrying, self._options.store_timeout)
+        self._chords: Final = Chords(self._large, self._ask, self._insist, self._chord_ttl)
         self._thread: Final = _Thread()
 
     def _ttl_of(self, setting: str, given: Any = None) -> float | None:
@@ -85,9 +94,9 @@ class Backend(BaseKeyValueStoreBackend):
             ttl = float(seconds or 0)
         except (TypeError, ValueError):
             ttl = math.nan
-        if not 0 <= ttl < math.inf:
+        if not ttl >= 0:
             raise ImproperlyConfigured(f"{setting} is {given!r}: give seconds, a timedelta, or 0 for never")
-        return ttl or None
+        return time_to_live(ttl or None)
 
     def as_uri(self, include_password: bool = False) -> str:
         """Returns the URL, which never holds a secret. Celery's parser refuses one with several hosts."""
@@ -102,26 +111,34 @@ class Backend(BaseKeyValueStoreBackend):
 
     # --- Entries ----------------------------------------------------------------------------------------
 
+    def _ask(self, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
+        """Makes a call for a program that waits for it."""
+        call = partial(retrying, self._options.call_timeout, method, *arguments, **options)
+        if not self._heeds_outages:
+            return call()
+        with self._outage.heeded(self.app.conf.broker_connection_timeout, BackendDown):
+            return call()
+
     def get(self, key: str) -> Any:
         """Returns the payload under a key, or None."""
-        return retrying(self._options.call_timeout, self._entries.get, key)
+        return self._ask(self._large.get, key)
 
     def mget(self, keys: Collection[str]) -> list[Any]:
         """Returns the payload under each key, or None."""
-        found = retrying(self._options.call_timeout, self._entries.get_many, keys)
+        found = self._ask(self._large.get_many, keys)
         return [found.get(key) for key in keys]
 
     def set(self, key: str, value: str | bytes) -> None:
         """Stores a payload, such as a saved group, for ``result_expires``."""
-        retrying(self._options.call_timeout, self._entries.put, key, value, ttl=self._ttl)
+        self._ask(self._large.put, key, value, ttl=self._ttl)
 
     def delete(self, key: str) -> None:
         """Removes a payload."""
-        retrying(self._options.call_timeout, self._entries.remove, key)
+        self._ask(self._large.remove, key)
 
     def expire(self, key: str, value: float | None) -> None:
         """Lets a payload expire in ``value`` seconds, or never with 0 or None."""
-        retrying(self._options.call_timeout, self._entries.set_ttl, key, value or None)
+        self._ask(self._large.set_ttl, key, time_to_live(value or None))
 
     # --- Storing states ---------------------------------------------------------------------------------
 
@@ -143,6 +160,9 @@ class Backend(BaseKeyValueStoreBackend):
         try:
             self._put_unless_succeeded(key, self.encode(meta), state, ttl)
         except TooLarge as cause:
+            if meta.get("children"):  # The list of subtasks is not worth the result.
+                self._store(key, {**meta, "children": []}, ttl)
+                return
             error = EncodeError(
                 f"the state {state} of task {meta['task_id']} is too large for Quorate ({cause}): keep large "
                 "data in a file or an object store, and return its name"
@@ -155,22 +175,36 @@ class Backend(BaseKeyValueStoreBackend):
 
     def _put_unless_succeeded(self, key: str, payload: str | bytes, state: str, ttl: float | None) -> None:
         """Keeps a task's first success, which a second run after a lost worker must not replace."""
-        call, entries, last = partial(retrying, self._options.store_timeout), self._entries, self._thread
-        is_small = len(payload) <= SMALL_PAYLOAD
-        if last.key == key and last.payload is not None and is_small:
-            is_stored = call(entries.compare_and_set, key, last.payload, payload, ttl=ttl)
+        last, is_small = self._thread, len(payload) <= SMALL_PAYLOAD
+        former = last.payload if last.key == key and is_small else None
+
+        def put(timeout: float | None) -> bool:
+            with self._large.stored(key, payload, ttl, timeout=timeout) as value:
+                return self._put(key, former, value, ttl)
+
+        is_stored = self._insist(put)
+        last.key, last.state = key, state
+        last.payload = payload if is_stored and is_small and state != states.SUCCESS else None
+
+    def _put(self, key: str, former: str | bytes | None, value: str | bytes, ttl: float | None) -> bool:
+        """Returns False if the key has a success. ``former`` is what the key probably has."""
+        call, entries = self._insist, self._large.map
+        if former is not None:
+            is_stored = call(entries.compare_and_set, key, former, value, ttl=ttl)
         else:
-            is_stored = call(entries.put_if_absent, key, payload, ttl=ttl)
+            is_stored = call(entries.put_if_absent, key, value, ttl=ttl)
         while not is_stored:
             found: Any = call(entries.entry, key)
             if found is None:
-                is_stored = call(entries.put_if_absent, key, payload, ttl=ttl)
-            elif self.decode(found.value)["status"] == states.SUCCESS:
-                break
-            else:
-                is_stored = call(entries.replace, key, payload, revision=found.revision, ttl=ttl)
-        last.key, last.state = key, state
-        last.payload = payload if is_stored and is_small and state != states.SUCCESS else None
+                is_stored = call(entries.put_if_absent, key, value, ttl=ttl)
+                continue
+            payload = call(self._large.whole, key, found.value)
+            if payload is not None and self.decode(payload)["status"] == states.SUCCESS:
+                return False
+            is_stored = call(entries.replace, key, value, revision=found.revision, ttl=ttl)
+            if is_stored and found.value != value:
+                call(self._large.parts.discard, found.value)
+        return True
 
     # --- Waiting ----------------------------------------------------------------------------------------
 
@@ -231,11 +265,12 @@ class Backend(BaseKeyValueStoreBackend):
         interval = interval or 0.5
         start = time.monotonic()
         tick, ticks = start + interval, 0
-        with KeyFollower(self._client, self._entries, ids, self._options.watches) as follower:
+        limit = math.inf if timeout is None else timeout
+        first_limit = max(limit, FIRST_READ_SECONDS) if limit > 0 else LOOK_SECONDS
+        with KeyFollower(self._client, self._large.map, ids, self._options.watches) as follower:
             while not follower.is_over:
                 now = time.monotonic()
-                limit = math.inf if timeout is None else timeout
-                deadline = start + (limit if follower.has_read else max(limit, FIRST_READ_SECONDS))
+                deadline = start + (limit if follower.has_read else first_limit)
                 if now >= deadline:
                     raise WaitTimeout("The operation timed out.")
                 if now >= tick:
@@ -243,14 +278,23 @@ class Backend(BaseKeyValueStoreBackend):
                     if max_iterations and ticks >= max_iterations and follower.has_read:
                         return
                     if on_interval is not None:
-                        on_interval()
-                for key, payload in follower.changes(min(tick, deadline) - now):
+                        with suppress(BackendDown):  # It reads the parents of a chain's task.
+                            on_interval()
+                for key, found in follower.changes(min(tick, deadline) - now):
+                    if (payload := self._whole(key, found, None if timeout is None else first_limit)) is None:
+                        continue
                     meta = self.decode_result(payload)
                     if on_message is not None:
                         on_message(meta)
                     if meta["status"] in READY_STATES:
                         follower.finished(key)
                         yield ids[key], meta
+
+    def _whole(self, key: str, found: Any, seconds: float | None) -> Any:
+        try:
+            return retrying(seconds, self._large.whole, key, found)
+        except TimeoutError as error:
+            raise WaitTimeout("The operation timed out.") from error
 
     # --- Chords -----------------------------------------------------------------------------------------
 
@@ -327,7 +371,7 @@ class Backend(BaseKeyValueStoreBackend):
 
     def _finished(self, ids: dict[str, str]) -> dict[str, Meta]:
         """Takes ids by key. Returns the records of those tasks that have finished, by id."""
-        found = retrying(self._options.store_timeout, self._entries.get_many, ids) if ids else {}
+        found = self._insist(self._large.get_many, ids) if ids else {}
         try:
             metas = {ids[str(key)]: self.decode_result(payload) for key, payload in found.items()}
         except Exception as error:

@@ -4,15 +4,17 @@ A queue is a work queue in the cluster. A publish returns when the message is du
 messages under its process's session, so they return to the queue when the process dies, and never while it
 lives. Exclusive queues, which Celery uses for remote control and events, live in the consumer's memory.
 
-Nothing is polled, and no thread is started: the client's thread puts messages into the connection's inbox,
-which wakes ``drain_events`` or the worker's event loop.
+Nothing is polled: the client's thread puts messages into the connection's inbox, which wakes ``drain_events``
+or the worker's event loop.
 
 The modules in ``broker/``, from kombu's side to the cluster's:
 
 | module | job |
 |---|---|
+| ``worker`` | acknowledges a task before it begins |
 | ``channel`` | the AMQP methods |
 | ``connection`` | what the channels share; lost sessions, forks |
+| ``publishing``, ``delayed`` | sending; revoking the tasks that wait for their time |
 | ``deliveries``, ``inbox`` | consumers, prefetch counts and delivery tags; waiting and waking |
 | ``shared_queues``, ``local_queues`` | the two kinds of queue |
 | ``topology`` | exchanges, bindings, and the removal of unused queues |
@@ -27,23 +29,19 @@ from typing import Any, Final
 
 from kombu.transport import base
 
-from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, connection_errors
+from quorate.ops.integrations.celery.broker.calls import BrokerGone, BrokerUnavailable, note_event_loop
 from quorate.ops.integrations.celery.broker.channel import Channel
 from quorate.ops.integrations.celery.broker.connection import Connection
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
 from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES
 from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.outages import TRANSIENT, outage_of
 
 DRIVER: Final = "quorate"
 
 
-def _enable_worker_steps() -> None:
-    """Celery runs mingle and gossip only on brokers that it lists. Without mingle, a new worker would not
-    learn which tasks are revoked. Each step makes a transport before it looks at its list."""
-    for module, step in (("mingle", "Mingle"), ("gossip", "Gossip")):
-        found = getattr(sys.modules.get(f"celery.worker.consumer.{module}"), step, None)
-        if found is not None:
-            found.compatible_transports.add(DRIVER)
+def _is_worker() -> bool:
+    return "celery.worker.state" in sys.modules
 
 
 class Management(base.Management):
@@ -65,7 +63,8 @@ class Transport(base.Transport):
     Management = Management
     can_parse_url = True  # kombu's parser refuses a URL with several hosts.
     driver_type = driver_name = DRIVER
-    connection_errors = recoverable_connection_errors = (*base.Transport.connection_errors, BrokerUnavailable)
+    recoverable_connection_errors = (*base.Transport.connection_errors, BrokerUnavailable)
+    connection_errors = (*recoverable_connection_errors, BrokerGone)
     recoverable_channel_errors = ()
     implements = base.Transport.implements.extend(
         asynchronous=True, exchange_type=frozenset(EXCHANGE_TYPES), heartbeats=False
@@ -76,7 +75,11 @@ class Transport(base.Transport):
         self._url: Final = read_url(client)
         self._options: Final = read_options(client.transport_options)
         self._cluster: Final = shared_client(self._url, client.transport_options)
-        _enable_worker_steps()
+        self._outage: Final = outage_of(self._cluster, f"{self._options.prefix}topology")
+        if _is_worker():  # A worker makes a transport before its pool and its steps.
+            from quorate.ops.integrations.celery.broker import worker  # kombu works without Celery.
+
+            worker.prepare(DRIVER)
 
     def driver_version(self) -> str:
         """Returns Quorate's version."""
@@ -88,9 +91,13 @@ class Transport(base.Transport):
 
     def establish_connection(self) -> Connection:
         """Returns a connection once a node has answered."""
-        with connection_errors():
-            self._cluster.reach(timeout=self.client.connect_timeout or self._options.call_timeout)
-        return Connection(self.client, self._cluster, self._options)
+        seconds = self.client.connect_timeout
+        try:
+            with self._outage.heeded(seconds):
+                self._cluster.reach(timeout=seconds or self._options.call_timeout)
+        except TRANSIENT as error:
+            raise BrokerUnavailable(str(error)) from error
+        return Connection(self.client, self._cluster, self._options, self._outage)
 
     def verify_connection(self, connection: Connection) -> bool:
         """Returns False after a connection error and in a forked process: kombu then opens another."""
@@ -114,6 +121,9 @@ class Transport(base.Transport):
 
     def register_with_event_loop(self, connection: Connection, loop: Any) -> None:
         """Has the worker's event loop run the callbacks."""
+        if _is_worker():
+            connection.is_of_worker = True
+            note_event_loop()
         connection.inbox.attach(loop)
 
     def unregister_from_event_loop(self, connection: Connection, loop: Any) -> None:

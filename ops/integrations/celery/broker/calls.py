@@ -3,26 +3,19 @@
 from __future__ import annotations
 
 import logging
+import os
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import Any, Final
 
-from quorate.primitives.errors import (
-    ClientClosed,
-    OutcomeUnknown,
-    Overloaded,
-    SessionClosing,
-    SessionLost,
-    Unavailable,
-)
+from quorate.ops.integrations.outages import TRANSIENT, is_in_task
+from quorate.primitives.errors import ClientClosed
 from quorate.router.blocking.handles import Client
 
 logger: Final = logging.getLogger("quorate.celery.broker")
 
-TRANSIENT: Final = (OutcomeUnknown, Overloaded, SessionClosing, SessionLost, TimeoutError, Unavailable)
-"""Errors after which the same call may succeed."""
 RETRY_SECONDS: Final = 0.5
 
 
@@ -31,13 +24,28 @@ class BrokerUnavailable(ConnectionError):
     publish that raises it may have taken effect."""
 
 
+class BrokerGone(Exception):
+    """The same in a worker's event loop. kombu does not repeat the call, as it would without a limit for
+    heartbeats and replies. Celery connects again in its own loop, where it sees signals."""
+
+
+_loops: Final[set[tuple[int, int]]] = set()
+"""The process and the thread of a worker's event loop."""
+
+
+def note_event_loop() -> None:
+    """Says that the calling thread runs a worker's event loop."""
+    _loops.add((os.getpid(), threading.get_ident()))
+
+
 @contextmanager
 def connection_errors() -> Iterator[None]:
-    """Raises transient errors as BrokerUnavailable. kombu would take a TimeoutError for an idle queue."""
+    """Raises transient errors as connection errors. kombu would take a TimeoutError for an idle queue."""
     try:
         yield
-    except TRANSIENT as error:
-        raise BrokerUnavailable(str(error)) from error
+    except (*TRANSIENT, BrokerUnavailable) as error:
+        is_in_loop = (os.getpid(), threading.get_ident()) in _loops and not is_in_task()
+        raise (BrokerGone if is_in_loop else BrokerUnavailable)(str(error)) from error
 
 
 def persist(

@@ -3,30 +3,31 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import wraps
 from itertools import count
 from operator import methodcaller
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 from uuid import uuid4
 
 from amqp.exceptions import ChannelError, PreconditionFailed
 from amqp.protocol import queue_declare_ok_t
 from kombu.transport.base import StdChannel, to_rabbitmq_queue_arguments
 
-from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, connection_errors, logger
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.connection import Connection
-from quorate.ops.integrations.celery.broker.deliveries import Consumer, Deliveries, Delivery
-from quorate.ops.integrations.celery.broker.envelopes import seal, shorter
-from quorate.ops.integrations.celery.broker.local_queues import LocalQueue, log_entry
+from quorate.ops.integrations.celery.broker.deliveries import ACKNOWLEDGE, Consumer, Deliveries, Delivery
+from quorate.ops.integrations.celery.broker.local_queues import LocalQueue
 from quorate.ops.integrations.celery.broker.shared_queues import Prefetcher, SharedDelivery
+from quorate.ops.integrations.celery.broker.topology import is_reply_queue
+
+T = TypeVar("T")
 
 AUTO_DELETE_SECONDS: Final = 60.0
 """A shared queue with ``auto_delete`` outlives its consumers at least this long, so that they can connect
 again."""
-_TTL_MIN: Final = 0.001
 _ARGUMENTS: Final = frozenset({"x-expires", "x-max-priority", "x-message-ttl", "x-queue-type"})
 """Arguments that shared queues honor or do not need: every one is replicated and has priorities."""
 
-_ACKNOWLEDGE: Final = methodcaller("acknowledge")
 _REQUEUE: Final = methodcaller("requeue")
 _ids: Final = count(1)
 
@@ -43,6 +44,17 @@ def _seconds(arguments: Mapping[str, Any], name: str) -> float | None:
     return None if milliseconds is None else milliseconds / 1000
 
 
+def _calling(method: Callable[..., T]) -> Callable[..., T]:
+    """For the methods that call the cluster; see ``Connection.calling``."""
+
+    @wraps(method)
+    def call(channel: Channel, /, *arguments: Any, **options: Any) -> T:
+        with channel._open.calling():
+            return method(channel, *arguments, **options)
+
+    return call
+
+
 class Channel(StdChannel):
     """A kombu channel. Any thread may acknowledge and reject its messages."""
 
@@ -50,7 +62,9 @@ class Channel(StdChannel):
         self.connection: Connection | None = connection
         """None once the channel is closed, which is how kombu tells."""
         self.channel_id: Final = next(_ids)
-        self.deliveries: Final = Deliveries(self, connection.inbox)
+        self.deliveries: Final = Deliveries(self, connection.inbox, connection.read_parts)
+        self.takes_late_acknowledgements = False
+        """Whether an acknowledgement still removes a message after the channel has closed."""
         self._timeout: Final = connection.options.call_timeout
         connection.channels.append(self)
 
@@ -79,7 +93,7 @@ class Channel(StdChannel):
 
     # --- Exchanges and queues -------------------------------------------------------------------------
 
-    @connection_errors()
+    @_calling
     def exchange_declare(
         self, exchange: str = "", type: str | None = "direct", passive: bool = False, **_: Any
     ) -> None:
@@ -89,7 +103,7 @@ class Channel(StdChannel):
         elif exchange:
             self._open.topology.declare_exchange(exchange, type or "direct")
 
-    @connection_errors()
+    @_calling
     def exchange_delete(self, exchange: str, if_unused: bool = False, **_: Any) -> None:
         """Removes an exchange and its bindings."""
         topology = self._open.topology
@@ -107,7 +121,7 @@ class Channel(StdChannel):
         """Adds the settings of a ``kombu.Queue`` to its arguments, under RabbitMQ's names."""
         return to_rabbitmq_queue_arguments(arguments, **options)
 
-    @connection_errors()
+    @_calling
     def queue_declare(
         self, queue: str = "", passive: bool = False, durable: bool = False, exclusive: bool = False,
         auto_delete: bool = False, arguments: Mapping[str, Any] | None = None, **_: Any,
@@ -118,6 +132,8 @@ class Channel(StdChannel):
         if self._local(queue) is None:
             if passive:
                 connection.topology.require_queue(queue)
+            elif auto_delete and not exclusive and is_reply_queue(queue):
+                connection.topology.declare_replies(queue, ttl, expires)
             # Celery before 5.7 declares its queues for remote control and events in the second way.
             elif exclusive or (auto_delete and not durable and expires is not None):
                 length = _argument(arguments, "x-max-length")
@@ -141,16 +157,11 @@ class Channel(StdChannel):
         if (local := self._local(queue)) is not None:
             with connection.inbox.changed:
                 return len(local), 0
-        self._flush()
+        connection.flush()
         stats = connection.topology.work_queue(queue).stats(timeout=self._timeout)
         return stats.ready, stats.waiting
 
-    def _flush(self) -> None:
-        """Makes the next call see this connection's acknowledgements and rejections."""
-        if not self._open.is_forked:
-            self._open.outcomes.flush(self._timeout)
-
-    @connection_errors()
+    @_calling
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         """Binds a queue to an exchange. The exchange without a name needs no bindings."""
         if not exchange:
@@ -160,7 +171,7 @@ class Channel(StdChannel):
         else:
             self._open.topology.bind(exchange, routing_key or "", queue)
 
-    @connection_errors()
+    @_calling
     def queue_unbind(self, queue: str, exchange: str = "", routing_key: str = "", **_: Any) -> None:
         """Removes a binding."""
         if (local := self._local(queue)) is not None:
@@ -168,23 +179,32 @@ class Channel(StdChannel):
         else:
             self._open.topology.unbind(exchange, routing_key or "", queue)
 
-    @connection_errors()
+    @_calling
     def get_bindings(self) -> list[dict[str, str]]:
         """Returns the bindings of shared queues, as RabbitMQ's management does."""
         names = ("source", "routing_key", "destination")
         return [dict(zip(names, binding, strict=True)) for binding in self._open.topology.bindings()]
 
-    @connection_errors()
+    @_calling
     def queue_purge(self, queue: str, **_: Any) -> int:
         """Removes the messages that no consumer has, also those with an ETA, and returns their number."""
         connection = self._open
         if (local := self._local(queue)) is not None:
             with connection.inbox.changed:
                 return local.clear()
-        self._flush()
-        return connection.topology.work_queue(queue).clear(waiting_only=True, timeout=self._timeout) or 0
+        connection.flush()
+        count = connection.topology.work_queue(queue).clear(waiting_only=True, timeout=self._timeout)
+        self._tidy(queue)
+        return count or 0
 
-    @connection_errors()
+    def _tidy(self, queue: str) -> None:
+        """Removes the parts and the notes of the messages that were removed from a queue."""
+        connection = self._open
+        name = connection.topology.name_of(queue)
+        connection.parts.discard_unused(lambda owner: owner["queue"] == name, timeout=self._timeout)
+        connection.delayed.forget_queue(queue, self._timeout)
+
+    @_calling
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **_: Any) -> int:
         """Removes a queue, and returns the number of its ready messages."""
         connection = self._open
@@ -192,13 +212,14 @@ class Channel(StdChannel):
             if if_empty and self._counts(queue)[0]:
                 raise PreconditionFailed(f"the queue {queue!r} has messages; purge it first")
             return connection.local_queues.delete(queue)
-        self._flush()
+        connection.flush()
         stats = connection.topology.work_queue(queue).stats(timeout=self._timeout)
         if if_empty and stats.ready + stats.delayed + stats.assigned:
             raise PreconditionFailed(f"the queue {queue!r} has messages; purge it first")
         if if_unused and stats.waiting + stats.assigned:
             raise PreconditionFailed(f"the queue {queue!r} has consumers; cancel them first")
         connection.topology.delete_queue(queue)
+        self._tidy(queue)
         return stats.ready
 
     # --- Publishing -----------------------------------------------------------------------------------
@@ -214,26 +235,14 @@ class Channel(StdChannel):
             "headers": headers or {}, "properties": {"priority": priority, **(properties or {})},
         }  # fmt: skip
 
+    @_calling
     def basic_publish(
         self, message: dict[str, Any], exchange: str = "", routing_key: str = "", mandatory: bool = False,
         timeout: float | None = None, confirm_timeout: float | None = None, **_: Any,
     ) -> None:  # fmt: skip
         """Returns when a majority of each queue's replicas has the message on disk."""
-        connection, exchange, key = self._open, exchange or "", routing_key or ""
-        topology, limit = connection.topology, confirm_timeout or timeout or self._timeout
-        envelope = seal(message, exchange, key, connection.options.eta_lead)
-        with connection_errors():
-            route = topology.route(exchange, key)
-            if mandatory and not route.queues and not route.to_log:
-                raise ChannelError(f"no queue is bound to {exchange!r} for the key {key!r}; bind one first")
-            for queue, queue_ttl in route.queues.items():
-                ttl = shorter(envelope.ttl, queue_ttl)
-                topology.work_queue(queue).submit(
-                    envelope.value, priority=envelope.priority, delay=envelope.delay,
-                    ttl=None if ttl is None else envelope.delay + max(ttl, _TTL_MIN), timeout=limit,
-                )  # fmt: skip
-            if route.to_log:
-                topology.log(exchange).append(log_entry(envelope), timeout=limit)
+        publisher, limit = self._open.publisher, confirm_timeout or timeout or self._timeout
+        publisher.publish(message, exchange or "", routing_key or "", mandatory=mandatory, timeout=limit)
 
     # --- Receiving ------------------------------------------------------------------------------------
 
@@ -244,7 +253,7 @@ class Channel(StdChannel):
         self._receiving.watch_session()
         self.deliveries.set_prefetch_count(prefetch_count)
 
-    @connection_errors()
+    @_calling
     def basic_consume(
         self, queue: str, no_ack: bool, callback: Callable[[Any], object], consumer_tag: str = "", **_: Any
     ) -> str:
@@ -255,7 +264,7 @@ class Channel(StdChannel):
         if supply is None:
             connection.topology.adopt_queue(queue)
             if queue in connection.auto_deleted:
-                connection.topology.make_temporary(queue, AUTO_DELETE_SECONDS)
+                connection.topology.make_temporary(queue, AUTO_DELETE_SECONDS, needs_user=True)
             tasks = connection.topology.work_queue(queue)
             supply = Prefetcher(connection.cluster, connection.inbox, connection.outcomes, tasks)
         self.deliveries.add(Consumer(self.deliveries, tag, supply, callback, no_ack=bool(no_ack)))
@@ -274,11 +283,12 @@ class Channel(StdChannel):
                 if not any(each.supply is queue for consumers in others for each in consumers):
                     connection.local_queues.delete(queue.name)
 
-    @connection_errors()
+    @_calling
     def basic_get(self, queue: str, no_ack: bool = False, **_: Any) -> Any:
         """Returns the next message, or None if no message is ready."""
         while (delivery := self._next(queue)) is not None:
-            if (message := self.deliveries.open(delivery, None, no_ack=bool(no_ack))) is not None:
+            tag = self.deliveries.admit(delivery, None)
+            if (message := self.deliveries.open(tag, no_ack=bool(no_ack))) is not None:
                 return message
         return None
 
@@ -287,15 +297,18 @@ class Channel(StdChannel):
         if (local := self._local(queue)) is not None:
             with connection.inbox.changed:
                 return local.pop() if len(local) else None
-        self._flush()
+        connection.flush()
         tasks = connection.topology.work_queue(queue)
         task = tasks.try_take(timeout=self._timeout)
         return None if task is None else SharedDelivery(connection.outcomes, tasks, task)
 
     def basic_ack(self, delivery_tag: int, multiple: bool = False) -> None:
         """Removes a message from its queue, without waiting for the cluster."""
-        self._open.require_own_process()
-        self.deliveries.finish(delivery_tag, _ACKNOWLEDGE, multiple=multiple)
+        if self.connection is None and self.takes_late_acknowledgements:
+            self.deliveries.acknowledge(delivery_tag)
+        else:
+            self._open.require_own_process()
+            self.deliveries.finish(delivery_tag, ACKNOWLEDGE, multiple=multiple)
 
     def basic_reject(self, delivery_tag: int, requeue: bool = False) -> None:
         """Returns a message to its place in the queue, or removes it."""
@@ -318,7 +331,7 @@ class Channel(StdChannel):
             with connection.inbox.changed:
                 for tag in list(self.deliveries.consumers):
                     self.basic_cancel(tag)
-                self.deliveries.finish_all(methodcaller("abandon"))
+                self.deliveries.abandon_all()
         self.connection = None
         connection.channels.remove(self)
 
@@ -326,5 +339,5 @@ class Channel(StdChannel):
         """Requeues the unacknowledged messages, and waits until the cluster knows how each one ended."""
         connection = self.connection
         self.end()
-        if connection is not None and not connection.is_forked:
-            connection.outcomes.flush(self._timeout)
+        if connection is not None:
+            connection.flush()

@@ -6,22 +6,33 @@ import atexit
 import os
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import Future
+from contextlib import contextmanager
 from typing import Any, Final, Protocol
 from weakref import WeakSet
 
-from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
+from quorate.ops.integrations.celery.broker.calls import (
+    BrokerGone,
+    BrokerUnavailable,
+    connection_errors,
+    logger,
+)
+from quorate.ops.integrations.celery.broker.delayed import Delayed
 from quorate.ops.integrations.celery.broker.deliveries import Deliveries
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
 from quorate.ops.integrations.celery.broker.options import Options
+from quorate.ops.integrations.celery.broker.publishing import Publisher
 from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
-from quorate.ops.integrations.celery.broker.topology import Topology
+from quorate.ops.integrations.celery.broker.topology import Topology, keeper_of
+from quorate.ops.integrations.outages import Outage
+from quorate.ops.integrations.parts import parts_of
 from quorate.primitives.handle import LeaseState
 from quorate.router.blocking.handles import Client
 
 CHECK_SECONDS: Final = 0.25
-"""How often a connection looks for lost messages while its session counts as lost."""
+"""How often a connection looks for lost messages and for an outage while its session is not connected."""
 
 _connections: Final[WeakSet[Connection]] = WeakSet()
 
@@ -40,14 +51,18 @@ class OpenChannel(Protocol):
 class Connection:
     """A connection has no socket and no thread of its own: it uses the process's client."""
 
-    def __init__(self, client: Any, cluster: Client, options: Options) -> None:
+    def __init__(self, client: Any, cluster: Client, options: Options, outage: Outage) -> None:
         self.client: Final = client
         """The ``kombu.Connection``. kombu looks for it under this name."""
         self.cluster: Final = cluster
         self.options: Final = options
         self.inbox: Final = Inbox()
         self.topology: Final = Topology(cluster, options)
-        self.outcomes: Final = Outcomes(cluster, self.inbox, has_dead_letters=options.attempts is not None)
+        self.parts: Final = parts_of(cluster, f"{options.prefix}parts")
+        self.delayed: Final = Delayed(cluster, self.topology, options.prefix)
+        self.publisher: Final = Publisher(self.topology, self.parts, self.delayed, options)
+        has_dead_letters = options.attempts is not None
+        self.outcomes: Final = Outcomes(cluster, self.inbox, self.parts, has_dead_letters=has_dead_letters)
         self.local_queues: Final = LocalQueues(cluster, self.inbox, self.topology, options.call_timeout)
         self.auto_deleted: Final[set[str]] = set()
         """The shared queues that were declared with ``auto_delete``."""
@@ -55,6 +70,9 @@ class Connection:
         self._process: Final = os.getpid()
         self._session_watch: Future[None] | None = None
         self._session_state: str = LeaseState.CONNECTED
+        self._outage: Final = outage
+        self.is_of_worker = False
+        """Whether a worker's event loop receives through it."""
         self.is_closed = False
         _connections.add(self)
 
@@ -72,10 +90,29 @@ class Connection:
                 " another one to receive messages here"
             )
 
+    @contextmanager
+    def calling(self) -> Iterator[None]:
+        """A block with calls to the cluster. It raises a connection error while that is down."""
+        with connection_errors(), self._outage.heeded(self.client.connect_timeout):
+            yield
+
+    def read_parts(self, reference: bytes) -> Any:
+        """Returns the value of a large message, or None if it is gone."""
+        with self.calling():
+            return self.parts.read(reference, timeout=self.options.call_timeout)
+
+    def flush(self) -> None:
+        """Waits until the cluster has this connection's acknowledgements and rejections."""
+        if not self.is_forked and self.outcomes.open:
+            with self.calling():
+                self.outcomes.flush(self.options.call_timeout)
+
     def watch_session(self) -> None:
         """Call it before the connection holds anything under the session."""
         self.require_own_process()
         if self._session_watch is None:
+            self.parts.sweeper.start()
+            keeper_of(self.cluster, self.options).sweeper.start()
             self._session_watch = self.cluster.submit(self.cluster.session.states().each, self._on_state)
 
     def _on_state(self, state: str) -> None:
@@ -86,17 +123,26 @@ class Connection:
 
     def _check_messages(self) -> None:
         """Fails the connection if it has lost messages. A session has a lease with each group, and reports
-        only the first one that it loses. So the check repeats for as long as the session counts as lost."""
+        only the first one that it loses. So the check repeats until the session is connected."""
         if self._session_watch is not None and self._session_watch.done():
             return
         if lost := sum(channel.deliveries.count_lost() for channel in list(self.channels)):
             # Only a connection error makes Celery forget the tasks that it has reserved.
             text = f"the session was lost, and its unacknowledged messages ({lost}) return to their queues"
             self.inbox.fail(BrokerUnavailable(text))
-        elif self._session_state == LeaseState.LOST:
+        elif self._session_state != LeaseState.CONNECTED:
+            self._check_cluster()
             again = threading.Timer(CHECK_SECONDS, self._check_messages)
             again.daemon = True
             again.start()
+
+    def _check_cluster(self) -> None:
+        """Tells a worker that the cluster is down. One with messages keeps them until its session is lost.
+        Other consumers wait on, since not all of them connect again."""
+        if self.is_of_worker and not any(len(channel.deliveries) for channel in list(self.channels)):
+            self._outage.ask()
+            if text := self._outage.reason(self.client.connect_timeout):
+                self.inbox.fail(BrokerUnavailable(text))
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Delivers at least one message. Raises TimeoutError after ``timeout`` seconds."""
@@ -118,7 +164,7 @@ class Connection:
             self.inbox.detach(is_forked=True)
         else:
             self._end()
-            self.outcomes.flush(self.options.call_timeout)
+            self.flush()
 
     def _end(self) -> None:
         with self.inbox.changed:
@@ -137,8 +183,7 @@ class Connection:
 def _flush_at_exit() -> None:
     """Sends the last acknowledgements of a program that does not close its connections."""
     for connection in list(_connections):
-        if not connection.is_forked and not connection.is_closed:
-            try:
-                connection.outcomes.flush(connection.options.call_timeout)
-            except BrokerUnavailable as error:
-                logger.warning("%s", error)
+        try:
+            connection.flush()
+        except (BrokerGone, BrokerUnavailable) as error:
+            logger.warning("acknowledged messages may be delivered again: %s", error)

@@ -5,18 +5,23 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 from itertools import count
+from operator import methodcaller
 from typing import Any, Final
 
 from amqp.exceptions import PreconditionFailed
 from kombu.message import Message
 
 from quorate.ops.integrations.celery.broker.calls import logger
-from quorate.ops.integrations.celery.broker.envelopes import unseal
+from quorate.ops.integrations.celery.broker.delayed import note_if_revoked
+from quorate.ops.integrations.celery.broker.envelopes import reference_in, unseal
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalDelivery, LocalQueue
 from quorate.ops.integrations.celery.broker.shared_queues import Prefetcher, SharedDelivery
 
 Delivery = LocalDelivery | SharedDelivery
+
+ACKNOWLEDGE: Final = methodcaller("acknowledge")
+ABANDON: Final = methodcaller("abandon")
 
 
 class Consumer:
@@ -50,13 +55,13 @@ class Consumer:
 
     def pop(self) -> Callable[[], bool]:
         """Takes the next message. Returns a function that runs the callback, or returns False."""
-        message = None
-        if len(self.supply):  # The last message may have expired since ``backlog``.
-            message = self._deliveries.open(self.supply.pop(), self, no_ack=self.no_ack)
+        # The last message may have expired since ``backlog``.
+        tag = self._deliveries.admit(self.supply.pop(), self) if len(self.supply) else None
         self.refill()
-        return partial(self._deliver, message)
+        return partial(self._deliver, tag)
 
-    def _deliver(self, message: Any) -> bool:
+    def _deliver(self, tag: int | None) -> bool:
+        message = self._deliveries.open(tag, no_ack=self.no_ack)
         if message is not None:
             self._callback(message)
         return message is not None
@@ -65,11 +70,14 @@ class Consumer:
 class Deliveries:
     """What a channel receives. Any thread may call the methods."""
 
-    def __init__(self, channel: Any, inbox: Inbox) -> None:
+    def __init__(self, channel: Any, inbox: Inbox, read_parts: Callable[[bytes], Any]) -> None:
+        self._read_parts: Final = read_parts
         self._channel: Final = channel
         self._inbox: Final = inbox
         self._tags: Final = count(1)
         self._unacknowledged: Final[dict[int, tuple[Delivery, Consumer | None]]] = {}
+        self._abandoned: Final[dict[int, Delivery]] = {}
+        """Those that were unacknowledged when the channel closed."""
         self.consumers: Final[dict[str, Consumer]] = {}
         self.prefetch_count = 0
         """How many unacknowledged messages each consumer may have; 0: any number."""
@@ -98,27 +106,69 @@ class Deliveries:
                 consumer.supply.close()
             return consumer
 
-    def open(self, delivery: Delivery, consumer: Consumer | None, *, no_ack: bool) -> Any:
-        """Returns the ``kombu.Message``, or None if the program must not get it."""
+    def admit(self, delivery: Delivery, consumer: Consumer | None) -> int | None:
+        """Gives a message its tag. Returns None if the program must not get it."""
         with self._inbox.changed:
             if delivery.is_lost:
                 delivery.abandon()
-                return None
-            try:
-                parts = unseal(delivery.value)
-            except ValueError as error:
-                logger.error("a message is set aside: %s", error)
-                delivery.set_aside()
-                return None
-            tag = next(self._tags)
-            parts["delivery_info"]["redelivered"] = delivery.is_redelivered
-            if no_ack:
+            elif delivery.is_repetition:
                 delivery.acknowledge()
             else:
+                tag = next(self._tags)
                 self._unacknowledged[tag] = delivery, consumer
                 if consumer is not None:
                     consumer.unacknowledged += 1
-            return Message(channel=self._channel, delivery_tag=tag, **parts)
+                return tag
+        return None
+
+    def open(self, tag: int | None, *, no_ack: bool) -> Any:
+        """Returns the ``kombu.Message`` of a tag, or None. It may wait for the cluster, so the caller must
+        not hold the inbox's lock."""
+        if tag is None or (held := self._unacknowledged.get(tag)) is None:
+            return None
+        value = held[0].value
+        if reference := reference_in(value):
+            try:
+                value = self._read_parts(reference)
+            except BaseException:
+                self.finish(tag, ABANDON)
+                raise
+            if value is None:
+                logger.warning("a large message is dropped: it has expired, or its publish has failed")
+                self.finish(tag, ACKNOWLEDGE)
+                return None
+        try:
+            fields = unseal(value)
+        except ValueError as error:
+            logger.error("a message is set aside: %s", error)
+            self.finish(tag, methodcaller("set_aside"))
+            return None
+        fields["delivery_info"]["redelivered"] = held[0].is_redelivered
+        note_if_revoked(fields["headers"])
+        if no_ack:
+            self.finish(tag, ACKNOWLEDGE)
+        return Message(channel=self._channel, delivery_tag=tag, **fields)
+
+    def holds(self, tag: int) -> bool:
+        """Whether a message is unacknowledged, and no other consumer may have it."""
+        held = self._unacknowledged.get(tag)
+        return held is not None and not held[0].is_lost
+
+    def acknowledge(self, tag: int, then: Callable[[], object] | None = None) -> None:
+        """Removes a message, also after :meth:`abandon_all`. Calls ``then`` when the cluster has answered."""
+        with self._inbox.changed:
+            if tag in self._unacknowledged:
+                self.finish(tag, methodcaller("acknowledge", then))
+            elif tag in self._abandoned:
+                self._abandoned.pop(tag).acknowledge(then)
+            elif then is not None:
+                then()
+
+    def abandon_all(self) -> None:
+        """Returns all messages, because the channel closes."""
+        with self._inbox.changed:
+            self._abandoned.update({tag: delivery for tag, (delivery, _) in self._unacknowledged.items()})
+            self.finish_all(ABANDON)
 
     def finish(self, tag: int, outcome: Callable[[Delivery], None], *, multiple: bool = False) -> None:
         """Ends a message, or all up to this one. Does nothing for those that have ended, as after
@@ -140,6 +190,9 @@ class Deliveries:
         with self._inbox.changed:
             for tag in reversed(list(self._unacknowledged)):
                 self.finish(tag, outcome)
+
+    def __len__(self) -> int:
+        return len(self._unacknowledged)
 
     def count_lost(self) -> int:
         """Returns how many unacknowledged messages other consumers may have by now."""

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from kombu.utils.json import dumps, loads
 
+from quorate.ops.integrations.parts import BYTES_MAX, is_reference
+from quorate.ops.integrations.settings import SECONDS_MAX, time_to_live
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.limits import VALUE_BYTES_MAX
 
@@ -22,6 +25,7 @@ _PROPERTIES: Final = (
     "reply_to", "timestamp", "type", "user_id",
 )  # fmt: skip
 """Those of AMQP. Celery also passes a task's other options as properties, and they need not be JSON."""
+_TTL_MIN: Final = 0.001
 _FRAMING_BYTES: Final = 64
 """More than the encoding adds to the parts of an envelope."""
 
@@ -32,11 +36,36 @@ class Envelope:
 
     value: dict[str, Any]
     """The body as it is, the routing key, and everything else as JSON."""
+    headers: Mapping[str, Any]
     priority: int
+    due_in: float
+    """Seconds until its ETA."""
     delay: float
     """Seconds until consumers may get it."""
     ttl: float | None
     """Seconds for which it then waits for a consumer."""
+
+    @property
+    def size(self) -> int:
+        """At least the bytes of the encoded value."""
+        value = self.value
+        return len(value["body"]) + len(value["head"]) + len(value["key"].encode()) + _FRAMING_BYTES
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the value needs parts."""
+        return self.size > VALUE_BYTES_MAX
+
+    def stub(self, reference: bytes) -> dict[str, Any]:
+        """Returns what stands for the value in parts. Its head has what listings need."""
+        brief = {name: self.headers[name] for name in ("id", "task", "eta") if name in self.headers}
+        return {"key": self.value["key"], "head": dumps({"headers": brief}), "parts": reference}
+
+    def options(self, queue_ttl: float | None) -> dict[str, Any]:
+        """Returns the options of ``WorkQueue.submit``."""
+        ttl = shorter(self.ttl, queue_ttl)
+        ttl = None if ttl is None else time_to_live(self.delay + max(ttl, _TTL_MIN))
+        return {"priority": self.priority, "delay": self.delay, "ttl": ttl}
 
 
 def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> Envelope:
@@ -48,22 +77,38 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
         "exchange": exchange, "content_type": message["content_type"],
         "content_encoding": message["content_encoding"], "headers": headers, "properties": properties,
     })  # fmt: skip
-    size = len(body) + len(head) + len(key.encode()) + _FRAMING_BYTES
-    if size > VALUE_BYTES_MAX:
-        what = f"the task {headers['task']!r}" if "task" in headers else "the message"
-        raise TooLarge(
-            f"{what} has {size:,} bytes, and a message can have {VALUE_BYTES_MAX:,} (1 MiB); store the data"
-            " elsewhere and send its name, or compress it with compression='zlib'"
-        )
-    delay = max(0.0, _seconds_until(headers.get("eta")) - eta_lead)
+    due_in = max(0.0, _seconds_until(headers.get("eta")) or 0.0)
+    delay = min(max(0.0, due_in - eta_lead), SECONDS_MAX)
     ttl = None
     if "expiration" in properties:
         ttl = max(0.0, _whole_number(properties, "expiration") / 1000)
         if "task" in headers and headers.get("expires"):
+            ttl = max(ttl, _seconds_until(headers["expires"]) or 0.0)  # The worker judges by the header.
             delay = min(delay, ttl)
             ttl += REVOKE_SECONDS - delay
     priority = min(max(_whole_number(properties, "priority"), 0), PRIORITY_MAX)
-    return Envelope({"key": key, "head": head, "body": body}, priority, delay, ttl)
+    envelope = Envelope({"key": key, "head": head, "body": body}, headers, priority, due_in, delay, ttl)
+    if envelope.size > BYTES_MAX:
+        what = f"the task {headers['task']!r}" if "task" in headers else "the message"
+        raise TooLarge(
+            f"{what} has {envelope.size:,} bytes, and a message can have 64 MiB; store the data elsewhere and"
+            " send its name, or compress it with compression='zlib'"
+        )
+    return envelope
+
+
+def headers_of(value: Any) -> dict[str, Any]:
+    """Returns the headers in a value or a stub; none for what is neither."""
+    try:
+        return dict(loads(value["head"])["headers"])
+    except (KeyError, TypeError, ValueError):
+        return {}
+
+
+def reference_in(value: Any) -> bytes | None:
+    """Returns the reference to the parts of a stub; None for other values."""
+    reference = value.get("parts") if isinstance(value, dict) else None
+    return reference if is_reference(reference) else None
 
 
 def unseal(value: Any) -> dict[str, Any]:
@@ -94,12 +139,15 @@ def _whole_number(properties: dict[str, Any], name: str) -> int:
         raise ValueError(f"the message's {name} is {value!r}; set it to a whole number") from None
 
 
-def _seconds_until(eta: object) -> float:
-    """Returns 0 unless ``eta`` is a time with a zone. The worker then judges the header itself."""
-    if not isinstance(eta, str):
-        return 0.0
+def time_of(header: object) -> datetime | None:
+    """Returns the time in a header, if it has one. Like a worker, it takes one without a zone for UTC."""
     try:
-        due = datetime.fromisoformat(eta)
+        at = datetime.fromisoformat(header) if isinstance(header, str) else None
     except ValueError:
-        return 0.0
-    return 0.0 if due.tzinfo is None else due.timestamp() - time.time()
+        return None
+    return at.replace(tzinfo=UTC) if at is not None and at.tzinfo is None else at
+
+
+def _seconds_until(header: object) -> float | None:
+    at = time_of(header)
+    return None if at is None else at.timestamp() - time.time()

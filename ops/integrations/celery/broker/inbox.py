@@ -67,7 +67,7 @@ class Inbox:
     def drain(self, timeout: float | None) -> bool:
         """Waits for messages, and delivers those that have arrived. Returns whether a callback ran."""
         with self.changed:
-            count = self.changed.wait_for(self._backlog, timeout)
+            count = self.changed.wait_for(self._backlog, timeout and min(timeout, threading.TIMEOUT_MAX))
         return sum(self._deliver_one() for _ in range(count)) > 0
 
     def attach(self, hub: Any) -> None:

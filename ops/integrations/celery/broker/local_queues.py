@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import time
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, replace
 from functools import partial
@@ -35,9 +36,9 @@ def limit_log(log: Log, timeout: float) -> None:
         log.retain(size=LOG_BYTES, age=LOG_SECONDS, timeout=timeout)
 
 
-def log_entry(envelope: Envelope) -> dict[str, Any]:
-    """Returns what a publisher appends to an exchange's log."""
-    return {**envelope.value, "priority": envelope.priority, "ttl": envelope.ttl}
+def log_entry(envelope: Envelope, value: dict[str, Any]) -> dict[str, Any]:
+    """Returns what a publisher appends to an exchange's log, for the envelope's value or stub."""
+    return {**value, "priority": envelope.priority, "ttl": envelope.ttl}
 
 
 def _is_log_entry(value: object) -> bool:
@@ -57,9 +58,12 @@ class LocalDelivery:
     """By the monotonic clock."""
     is_redelivered: bool = False
     is_lost: bool = False
+    is_repetition: bool = False
 
-    def acknowledge(self) -> None:
+    def acknowledge(self, then: Callable[[], object] | None = None) -> None:
         """Forgets it."""
+        if then is not None:
+            then()
 
     reject = set_aside = acknowledge
 

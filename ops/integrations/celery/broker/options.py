@@ -33,6 +33,9 @@ class Options:
     attempts: int | None = None
     """A message becomes a dead letter when consumers have requeued it this often, or rejected it. None: no
     limit and no dead letters. It applies to queues that do not exist yet."""
+    together: tuple[tuple[str, str], ...] = ()
+    """Queues, each with the key under which it lies, so that a transaction can send a task. Users give a
+    dict."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.prefix, str) or not self.prefix.isprintable():
@@ -62,7 +65,10 @@ def read_options(given: Mapping[str, Any]) -> Options:
             similar = get_close_matches(str(name), [*known, *_OF_KOMBU], n=1)
             remedy = f"did you mean {similar[0]!r}?" if similar else f"remove it, or use {', '.join(known)}"
             raise ValueError(f"Quorate has no transport option {name!r}; {remedy}")
-    return Options(**{name: given[name] for name in own if name in given})
+    keys = given.get("together", {})
+    if not isinstance(keys, Mapping) or not all(isinstance(x, str) and x for x in (*keys, *keys.values())):
+        raise _invalid("together", keys, "a dict of queues and their keys, such as {'shipping': 'shop'}")
+    return Options(**{name: given[name] for name in own if name in given} | {"together": (*keys.items(),)})
 
 
 def read_url(client: Any) -> str:

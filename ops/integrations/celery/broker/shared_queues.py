@@ -2,39 +2,56 @@
 
 from __future__ import annotations
 
+import threading
 from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from quorate.ops.integrations.celery.broker.calls import TRANSIENT, BrokerUnavailable, logger, persist
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger, persist
+from quorate.ops.integrations.celery.broker.envelopes import headers_of, reference_in
 from quorate.ops.integrations.celery.broker.inbox import Inbox
-from quorate.primitives.errors import ClientClosed, Deleted, SessionLost
+from quorate.ops.integrations.outages import TRANSIENT
+from quorate.ops.integrations.parts import Parts
+from quorate.primitives.errors import ClientClosed, Deleted, QuorateError, SessionLost
 from quorate.router.blocking.handles import Client, Task, WorkQueue
+from quorate.router.blocking.waits import reached
 
 BATCH_MAX: Final = 100
 """The most tasks that one call takes or completes."""
+
+_late: Final[deque[tuple[str, int, object]]] = deque(maxlen=1000)
+"""The last tasks that this process has acknowledged after losing them: each with its queue, number
+and id. It may take them again before they are removed."""
+
+Completion = tuple[Task, Callable[[], object] | None]
+"""A task, and what to call when the cluster has answered."""
 
 
 class Outcomes:
     """Tells the cluster how a connection's messages ended. The consumer does not wait for that."""
 
-    def __init__(self, client: Client, inbox: Inbox, *, has_dead_letters: bool) -> None:
+    def __init__(self, client: Client, inbox: Inbox, parts: Parts, *, has_dead_letters: bool) -> None:
         self._client: Final = client
         self._changed: Final = inbox.changed
+        self._parts: Final = parts
         self.has_dead_letters: Final = has_dead_letters
-        self._completed: Final[dict[WorkQueue, list[Task]]] = {}
+        self._completed: Final[dict[WorkQueue, list[Completion]]] = {}
         """For each queue with a batch under way: the tasks of the next batch."""
-        self._open = 0
+        self.open = 0
         """The number of tasks whose outcome the cluster has not confirmed."""
 
-    def complete(self, queue: WorkQueue, task: Task) -> None:
-        """Removes a task. Tasks that end while a batch is under way share the next round trip."""
+    def complete(self, queue: WorkQueue, task: Task, then: Callable[[], object] | None) -> None:
+        """Removes a task, also if this process has lost it. Tasks that end while a batch is under way share
+        the next round trip."""
         with self._changed:
-            self._open += 1
+            if task.state not in ("connected", "suspended") and (id := headers_of(task.value).get("id")):
+                _late.append((queue.name, task.id, id))
+            self.open += 1
             is_idle = queue not in self._completed
-            self._completed.setdefault(queue, []).append(task)
+            self._completed.setdefault(queue, []).append((task, then))
             if is_idle:
                 self._send_batch(queue)
 
@@ -42,17 +59,42 @@ class Outcomes:
         waiting = self._completed[queue]
         batch = waiting[:BATCH_MAX]
         del waiting[:BATCH_MAX]
-        persist(self._client, partial(self._batch_sent, queue, len(batch)), queue.complete_many, batch)
+        tasks = [task for task, _ in batch]
+        persist(self._client, partial(self._batch_sent, queue, batch), queue.complete_many, tasks)
 
-    def _batch_sent(self, queue: WorkQueue, count: int, results: list[bool] | None) -> None:
-        if late := count - sum(results or ()):
-            logger.warning("messages of %r were acknowledged too late; %d may come again", queue, late)
+    def _batch_sent(self, queue: WorkQueue, batch: list[Completion], results: list[bool] | None) -> None:
+        unfinished = []
+        for (task, then), is_completed in zip(batch, results or [False] * len(batch), strict=True):
+            if not is_completed or reference_in(task.value):
+                unfinished.append((task, is_completed))
+            if then is not None:
+                then()
+        if unfinished:
+            threading.Thread(target=self._finish, args=(queue, unfinished), daemon=True).start()
         with self._changed:
             if self._completed[queue]:
                 self._send_batch(queue)
             else:
                 del self._completed[queue]
-            self._confirmed(count)
+            self._confirmed(len(batch) - len(unfinished))
+
+    def _finish(self, queue: WorkQueue, tasks: list[tuple[Task, bool]]) -> None:
+        """Removes the parts of messages. Also removes those that were acknowledged too late: a task that
+        always costs its worker the session, by holding the GIL, would otherwise run without end."""
+        try:
+            for task, is_completed in tasks:
+                found = None if is_completed else queue.get(task.id)
+                if found is not None and found.value == task.value:  # A new queue uses the same numbers.
+                    logger.warning(
+                        "a message of %r was acknowledged after its session was lost, and may have been"
+                        " delivered again; raise the transport option 'session_timeout'", queue.name,
+                    )  # fmt: skip
+                    queue.remove(task.id)
+                self._parts.discard(reference_in(task.value), timeout=None)
+        except QuorateError as error:
+            logger.warning("acknowledged messages of %r may come again: %s", queue.name, error)
+        finally:
+            self._confirmed(len(tasks))
 
     def fail(self, task: Task, retry_in: float | None) -> None:
         """Ends an attempt; see ``Task.fail``."""
@@ -64,23 +106,27 @@ class Outcomes:
 
     def _send(self, method: Any, *arguments: Any) -> None:
         with self._changed:
-            self._open += 1
+            self.open += 1
             persist(self._client, lambda _: self._confirmed(1), method, *arguments)
 
     def _confirmed(self, count: int) -> None:
         with self._changed:
-            self._open -= count
-            if not self._open:
+            self.open -= count
+            if not self.open:
                 self._changed.notify_all()
 
     def flush(self, timeout: float) -> None:
         """Waits until the cluster has all outcomes. Raises BrokerUnavailable after ``timeout`` seconds."""
-        with self._changed:
-            if not self._changed.wait_for(lambda: not self._open, timeout):
-                raise BrokerUnavailable(
-                    f"the cluster did not confirm the end of messages ({self._open}) within {timeout:g} s;"
-                    " they may be delivered again"
-                )
+
+        def are_confirmed(seconds: float) -> bool:
+            with self._changed:
+                return self._changed.wait_for(lambda: not self.open, seconds)
+
+        if not reached(are_confirmed, timeout):
+            raise BrokerUnavailable(
+                f"the cluster did not confirm the end of messages ({self.open}) within {timeout:g} s;"
+                " they may be delivered again"
+            )
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,9 +152,14 @@ class SharedDelivery:
         """Whether another consumer may have it by now."""
         return self.task.lost
 
-    def acknowledge(self) -> None:
-        """Removes it."""
-        self.outcomes.complete(self.queue, self.task)
+    @property
+    def is_repetition(self) -> bool:
+        """Whether this process has acknowledged it already."""
+        return bool(_late) and (self.queue.name, self.task.id, headers_of(self.value).get("id")) in _late
+
+    def acknowledge(self, then: Callable[[], object] | None = None) -> None:
+        """Removes it. Calls ``then`` when the cluster has answered."""
+        self.outcomes.complete(self.queue, self.task, then)
 
     def reject(self) -> None:
         """Removes it, or makes it a dead letter if the ``attempts`` option is set."""

@@ -6,7 +6,7 @@
 | ``exchange/EXCHANGE/log`` | True once a local queue was bound: the exchange's log then gets each message |
 | ``exchange/EXCHANGE/binding/KEY/QUEUE`` | the time to live of the shared queue's messages |
 | ``queue/QUEUE`` | for each shared queue: the same, and whether the queue is temporary |
-| ``temporary/QUEUE`` | how long the queue may be unused, and since when it is |
+| ``temporary/QUEUE`` | how long it may be unused, since when it is, and whether it gets messages then |
 | ``user/QUEUE/ID`` | whether the queue is local. It lives as long as the session of the queue's user |
 
 A publisher reads an exchange's bindings for each message, so it never misses a binding that exists.
@@ -14,10 +14,12 @@ A publisher reads an exchange's bindings for each message, so it never misses a 
 
 from __future__ import annotations
 
+import os
+import re
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 from urllib.parse import quote, unquote
 from uuid import uuid4
@@ -26,11 +28,16 @@ from amqp.exceptions import NotFound, PreconditionFailed
 
 from quorate.ops.integrations.celery.broker.calls import logger, persist
 from quorate.ops.integrations.celery.broker.options import Options
+from quorate.ops.integrations.chores import Chore
+from quorate.primitives.together import full_name
 from quorate.router.blocking.handles import Client, Log, WorkQueue
 
 EXCHANGE_TYPES: Final = ("direct", "topic", "fanout")
 UNDECLARED_SECONDS: Final = 86_400.0
 """How long messages wait in a queue that no program has declared."""
+REPLY_SECONDS: Final = 300.0
+"""How long a queue of ``rpc://`` results outlasts the session of its program."""
+_UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 @dataclass(slots=True)
@@ -58,6 +65,11 @@ def matches(kind: str, pattern: str, key: str) -> bool:
     return len(words) in ends
 
 
+def is_reply_queue(queue: str) -> bool:
+    """Whether it is named like a queue of ``rpc://`` results, which only one thread of one process reads."""
+    return _UUID.fullmatch(queue) is not None
+
+
 def _path(*parts: str) -> str:
     return "/".join(quote(part, safe="@#*") for part in parts)
 
@@ -77,12 +89,21 @@ class Topology:
         """Of the same queues."""
         self._uses: Final[dict[str, tuple[str, bool]]] = {}
         """By queue: the key and the value of this connection's entry as a user."""
+        self._lives: Final[dict[str, tuple[float, bool]]] = {}
+        """By queue: the arguments of :meth:`make_temporary`."""
 
     def work_queue(self, queue: str) -> WorkQueue:
         """Returns the work queue that holds a shared queue's messages."""
-        return self._handles.get(queue) or self._client.work_queue(
-            f"{self._options.prefix}queue/{queue}", attempts=self._options.attempts
-        )
+        handle = self._handles.get(queue)
+        return handle or self._client.work_queue(self.name_of(queue), attempts=self._options.attempts)
+
+    def name_of(self, queue: str) -> str:
+        """Returns the full name of that work queue."""
+        return full_name(dict(self._options.together).get(queue), f"{self._options.prefix}queue/{queue}")
+
+    def queues(self) -> list[str]:
+        """Returns the shared queues, also those that have messages and are not declared yet."""
+        return sorted({parts[0] for kind in ("queue", "temporary") for parts, _ in self._below(kind)})
 
     def log(self, exchange: str) -> Log:
         """Returns the log that carries an exchange's messages to local queues."""
@@ -94,11 +115,13 @@ class Topology:
         for key, value in self._map.prefix(prefix, timeout=self._timeout):
             yield [unquote(part) for part in str(key).removeprefix(prefix).split("/")], value
 
-    def _set(self, key: str, value: Any) -> None:
-        """Writes only if the entry differs: most declarations repeat earlier ones."""
+    def _set(self, key: str, value: Any) -> bool:
+        """Writes only if the entry differs, and returns whether it did: most declarations repeat others."""
         entry = self._map.entry(key, timeout=self._timeout)
-        if entry is None or entry.value != value:
-            self._map.put(key, value, timeout=self._timeout)
+        if entry is not None and entry.value == value:
+            return False
+        self._map.put(key, value, timeout=self._timeout)
+        return True
 
     def _remove(self, *parts: str) -> None:
         self._map.remove(_path(*parts), timeout=self._timeout)
@@ -160,7 +183,16 @@ class Topology:
         if kind is None:
             raise _no_exchange(exchange)
         queues = {queue: ttl for (_, pattern, queue), ttl in rows.items() if matches(kind, pattern, key)}
+        for queue in self._deserted(queues.keys() - self._declared.keys()):
+            del queues[queue]
         return Route(queues, to_log)
+
+    def _deserted(self, queues: set[str]) -> list[str]:
+        """Returns those with ``auto_delete`` whose consumers have gone."""
+        names: dict[Any, str] = {_path("temporary", queue): queue for queue in queues}
+        lives: dict[Any, Any] = self._map.get_many(names, timeout=self._timeout) if names else {}
+        needy = [names[key] for key, life in lives.items() if life.get("needs_user")]
+        return [queue for queue in needy if not list(self._below("user", queue))]
 
     def _route_by_name(self, queue: str) -> Route:
         if queue in self._declared:
@@ -173,7 +205,7 @@ class Topology:
             return Route()
         # RabbitMQ drops such a message. Here it waits for a consumer that starts later, but not for ever:
         # it may be a reply to a program that has ended.
-        self._start_life(queue, UNDECLARED_SECONDS)
+        self._start_life(queue, REPLY_SECONDS if is_reply_queue(queue) else UNDECLARED_SECONDS)
         return Route({queue: None})
 
     # --- Shared queues --------------------------------------------------------------------------------
@@ -186,8 +218,17 @@ class Topology:
         settings = {"ttl": ttl, "temporary": is_temporary}
         if self._declared.get(queue) != settings:
             handle = self.work_queue(queue)  # Refuses an invalid name before anything is written.
-            self._set(_path("queue", queue), settings)
+            if self._set(_path("queue", queue), settings) and not is_temporary:
+                self._remove("temporary", queue)
             self._handles[queue], self._declared[queue] = handle, settings
+
+    def declare_replies(self, queue: str, ttl: float | None, expires: float | None) -> None:
+        """Creates a queue of ``rpc://`` results. It stays for as long as this process, which may ask for a
+        result long after the connection has closed."""
+        self.declare_queue(queue, ttl, is_temporary=True)
+        keeper = keeper_of(self._client, self._options)
+        keeper.make_temporary(queue, min(expires or REPLY_SECONDS, REPLY_SECONDS))
+        keeper.sweeper.start()
 
     def adopt_queue(self, queue: str) -> None:
         """Creates a shared queue for a consumer that does not declare it, so that no sweep removes it."""
@@ -228,6 +269,7 @@ class Topology:
 
     def stop_using(self, queue: str) -> None:
         """Ends :meth:`use`, without waiting for the cluster."""
+        self._lives.pop(queue, None)
         if use := self._uses.pop(queue, None):
             self._withdraw(use[0])
 
@@ -244,16 +286,17 @@ class Topology:
         for queue, use in list(self._uses.items()):
             persist(self._client, partial(renewed, queue, use), self._map.put, *use, session=True)
 
-    def make_temporary(self, queue: str, grace: float) -> None:
-        """Uses a shared queue, and has it removed once it has had no user for ``grace`` seconds. Also
-        removes other temporary queues whose time is over: no program runs for that purpose."""
-        if queue not in self._uses:
+    def make_temporary(self, queue: str, grace: float, *, needs_user: bool = False) -> None:
+        """Uses a shared queue, and has it removed once it has had no user for ``grace`` seconds. With
+        ``needs_user``, exchanges pass it by meanwhile. Also removes other queues whose time is over."""
+        if self._lives.get(queue) != (grace, needs_user):
             self.use(queue, is_local=False)
-            self._start_life(queue, grace)
+            self._start_life(queue, grace, needs_user=needs_user)
+            self._lives[queue] = grace, needs_user
             self._sweep()
 
-    def _start_life(self, queue: str, grace: float) -> None:
-        life: Any = {"grace": grace, "unused": None}
+    def _start_life(self, queue: str, grace: float, *, needs_user: bool = False) -> None:
+        life: Any = {"grace": grace, "unused": None, "needs_user": needs_user}
         self._map.put(_path("temporary", queue), life, timeout=self._timeout)
 
     def _sweep(self) -> None:
@@ -283,6 +326,31 @@ class Topology:
         """Ends all uses."""
         for queue in list(self._uses):
             self.stop_using(queue)
+
+
+class Keeper(Topology):
+    """A process's own access to the topology. It removes unused queues, and uses those that outlast a
+    connection."""
+
+    def __init__(self, client: Client, options: Options) -> None:
+        super().__init__(client, options)
+        self.sweeper: Final = Chore(self._keep)
+
+    def _keep(self) -> None:
+        keys = [key for key, _ in list(self._uses.values())]
+        if keys and len(self._map.get_many(keys, timeout=self._timeout)) < len(keys):  # The session was lost.
+            self.renew_uses()
+        self._sweep()
+
+
+@cache
+def _keeper(client: Client, options: Options, process: int) -> Keeper:
+    return Keeper(client, options)
+
+
+def keeper_of(client: Client, options: Options) -> Keeper:
+    """Returns the :class:`Keeper` of this process."""
+    return _keeper(client, options, os.getpid())
 
 
 def _no_exchange(exchange: str) -> Exception:

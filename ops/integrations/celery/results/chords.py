@@ -20,25 +20,21 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final
 
-from celery.exceptions import ChordError
 from celery.result import ResultSet
 
-from quorate.ops.integrations.celery.results.options import Options
-from quorate.ops.integrations.celery.results.retries import retrying
-from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.router.blocking.handles import Map
+from quorate.ops.integrations.parts import LargeMap, is_large
 
 SENDING: Final = "sending"
 DONE: Final = "done"
 DONE_SECONDS: Final = 86_400.0
 """How long a finished chord is remembered if results never expire."""
-HEADER_BYTES_MAX: Final = VALUE_BYTES_MAX - 16
-"""Leaves room for the encoding of the value. It is enough for about 45,000 tasks."""
 SIZES_MAX: Final = 1024
 RUN: Final = 1 << 32
 
 Shape = list["str | Shape"]
 """Ids of tasks, with a list for each nested group."""
+Caller = Callable[..., Any]
+"""Calls a method with arguments and a ``timeout``, and repeats it after transient errors."""
 
 
 def shape_of(results: Iterable[Any]) -> Shape:
@@ -55,10 +51,12 @@ def ids_in(shape: Shape) -> Iterator[str]:
 class Chords:
     """The chords of one map. Threads can share it."""
 
-    def __init__(self, entries: Map, options: Options, ttl: float | None) -> None:
-        self._entries: Final = entries
-        self._sender_timeout: Final = options.call_timeout
-        self._worker_timeout: Final = options.store_timeout
+    def __init__(self, large: LargeMap, ask: Caller, store: Caller, ttl: float | None) -> None:
+        """``ask`` makes the calls of the program that sends a chord, and ``store`` those of workers."""
+        self._large: Final = large
+        self._entries: Final = large.map
+        self._ask: Final = ask
+        self._store: Final = store
         self._ttl: Final = ttl
         self._sizes: Final[dict[tuple[str, int], int]] = {}
         """Sizes by key and run. A chord only grows, so a count below a known size needs no read."""
@@ -66,11 +64,13 @@ class Chords:
     def begin(self, key: str, header: Shape) -> None:
         """Stores a chord before its first task is sent. A chord that is sent again counts from zero."""
         parts = {"header": _pack(header), "added": None, "size": SENDING, "count": secrets.randbits(30) * RUN}
-        retrying(self._sender_timeout, self._entries.put_many, _entries(key, parts), ttl=self._ttl)
+        if is_large(parts["header"]):
+            self._ask(self._large.put, f"{key}.header", parts.pop("header"), ttl=self._ttl)
+        self._ask(self._entries.put_many, _entries(key, parts), ttl=self._ttl)
 
     def set_size(self, key: str, size: int) -> None:
         """Stores the size before the last task is sent."""
-        retrying(self._sender_timeout, self._entries.put, f"{key}.size", size, ttl=self._ttl)
+        self._ask(self._entries.put, f"{key}.size", size, ttl=self._ttl)
 
     def add(self, key: str, shape: Shape) -> None:
         """Adds tasks to a running chord."""
@@ -78,12 +78,12 @@ class Chords:
         def extended(added: Shape | None) -> Any:
             return [*(added or []), *(one for one in shape if one not in (added or []))]
 
-        retrying(self._worker_timeout, self._entries.compute, f"{key}.added", extended, ttl=self._ttl)
+        self._store(self._entries.compute, f"{key}.added", extended, ttl=self._ttl)
 
     def count(self, key: str, task_id: str, finish: Callable[[Shape | None], object]) -> None:
         """Counts a finished task once. After the last one, calls ``finish`` with the header, or with None if
         the chord has expired."""
-        total = retrying(self._worker_timeout, self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl)
+        total = self._store(self._entries.add_once, f"{key}.count", task_id, ttl=self._ttl)
         run, count = divmod(total.count, RUN)
         if count < self._sizes.get((key, run), 0):
             return
@@ -99,7 +99,7 @@ class Chords:
             self._finish(key, finish)
 
     def _finish(self, key: str, finish: Callable[[Shape | None], object]) -> None:
-        grant = retrying(self._worker_timeout, self._entries.lock(key).acquire)
+        grant = self._store(self._entries.lock(key).acquire)
         try:
             size, header, added = self._read(key, "size", "header", "added")
             if size in (SENDING, DONE) or header == DONE:
@@ -107,13 +107,15 @@ class Chords:
             finish(None if size is None or header is None else [*_unpack(header), *(added or [])])
             # Replacing the count drops its members. A task that runs again later still finds the mark.
             done = _entries(key, {"header": DONE, "added": None, "size": DONE, "count": 0})
-            retrying(self._worker_timeout, self._entries.put_many, done, ttl=self._ttl or DONE_SECONDS)
+            self._store(self._entries.put_many, done, ttl=self._ttl or DONE_SECONDS)
+            if is_large(header):
+                self._store(self._large.discard_former, done)
         finally:
-            retrying(self._worker_timeout, grant.release)
+            self._store(grant.release)
 
     def _read(self, key: str, *parts: str) -> list[Any]:
         keys = [f"{key}.{part}" for part in parts]
-        found = retrying(self._worker_timeout, self._entries.get_many, keys)
+        found = self._store(self._large.get_many, keys)
         return [found.get(one) for one in keys]
 
 
@@ -122,13 +124,7 @@ def _entries(key: str, parts: dict[str, Any]) -> dict[str, Any]:
 
 
 def _pack(header: Shape) -> bytes:
-    packed = zlib.compress(json.dumps(header).encode())
-    if len(packed) > HEADER_BYTES_MAX:
-        raise ChordError(
-            f"the ids of the chord's {sum(1 for _ in ids_in(header))} tasks take {len(packed)} bytes, "
-            f"and at most {HEADER_BYTES_MAX} are stored: split the header, for example with chunks()"
-        )
-    return packed
+    return zlib.compress(json.dumps(header).encode())
 
 
 def _unpack(packed: bytes) -> Shape:

@@ -21,7 +21,8 @@ class Options:
     global_keyprefix: str | None = None
     """A prefix for all keys, as in Celery's other backends."""
     call_timeout: float | None = 30.0
-    """Seconds that a call such as ``result.state`` or ``forget()`` waits for the cluster. None: no limit."""
+    """Seconds that a call such as ``result.state`` or ``forget()`` waits for the cluster. None: no limit.
+    Unless it is given, calls outside tasks also fail once the cluster is down; see ``outages``."""
     store_timeout: float | None = None
     """Seconds that a worker waits for the cluster to store a state or to count a task of a chord. By default
     there is no limit, because a worker that gives up loses the result."""

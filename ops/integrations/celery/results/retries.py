@@ -7,6 +7,9 @@ import time
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
+from celery.exceptions import TimeoutError as WaitTimeout
+
+from quorate.ops.integrations.outages import ClusterDown
 from quorate.primitives.errors import QuorateError, Retry, UpgradeNeeded
 
 T = TypeVar("T")
@@ -15,6 +18,10 @@ FIRST_PAUSE_SECONDS: Final = 0.05
 LONGEST_PAUSE_SECONDS: Final = 2.0
 
 logger: Final = logging.getLogger("quorate.celery.results")
+
+
+class BackendDown(ClusterDown, WaitTimeout):
+    """The cluster is down. It is Celery's TimeoutError, too, since ``get`` of a chain may raise it."""
 
 
 def is_transient(error: BaseException) -> bool:

@@ -1,0 +1,82 @@
+"""What the transport changes in a Celery worker.
+
+Celery leaves an early acknowledgement to its event loop, and begins the task at once. A task that blocks that
+loop, holds the GIL or kills its worker would then run again. So the acknowledgement is sent when the pool
+accepts the task, and the task waits for the cluster's answer.
+
+The task may be in a forked process. So each task gets a serial number, and the worker writes that into shared
+memory when the answer is there.
+"""
+
+from __future__ import annotations
+
+import mmap
+import os
+import time
+from functools import cache, partial
+from itertools import count
+from typing import Any, Final
+from weakref import ref
+
+from celery import signals
+from celery.worker.consumer import Gossip, Mingle
+
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
+from quorate.ops.integrations.celery.broker.channel import Channel
+
+WAIT_SECONDS: Final = 10.0
+"""After this time a task begins without the answer. It may be acknowledged, and must not be lost."""
+_PAUSE_SECONDS: Final = 0.0003
+_SLOTS: Final = 1 << 16
+_FIELD: Final = "quorate_acknowledgement"
+
+_process: Final = os.getpid()
+"""A pool's process that was not forked has another one, and other memory."""
+_answered: Final = memoryview(mmap.mmap(-1, 8 * _SLOTS)).cast("Q")
+_serials: Final = count(1)
+
+
+@cache
+def prepare(driver: str) -> None:
+    """Call it before the worker starts its pool, and looks whether it can run mingle and gossip. Without
+    mingle, a new worker would not learn which tasks are revoked."""
+    Mingle.compatible_transports.add(driver)
+    Gossip.compatible_transports.add(driver)
+    signals.task_received.connect(_on_received)
+    signals.task_prerun.connect(_await_answer)
+
+
+def _on_received(request: Any, **_: Any) -> None:
+    channel = request.message.channel
+    if isinstance(channel, Channel):
+        channel.takes_late_acknowledgements = True
+        if not request.task.acks_late:
+            serial = next(_serials)
+            request.delivery_info[_FIELD] = _process, serial
+            request.on_accepted = partial(_on_accepted, ref(request), serial)  # A cycle would keep its body.
+
+
+def _on_accepted(reference: ref[Any], serial: int, pid: int, *more: Any) -> None:
+    request = reference()
+    if request is None:
+        return
+    channel, tag = request.message.channel, request.message.delivery_tag
+    if pid == os.getpid() and not channel.deliveries.holds(tag):  # Another process cannot be stopped.
+        raise BrokerUnavailable(f"the task {request.id} has returned to its queue before it began")
+    channel.deliveries.acknowledge(tag, partial(_note_answer, serial))
+    type(request).on_accepted(request, pid, *more)
+
+
+def _note_answer(serial: int) -> None:
+    _answered[serial % _SLOTS] = max(serial, _answered[serial % _SLOTS])
+
+
+def _await_answer(task: Any, **_: Any) -> None:
+    process, serial = (task.request.delivery_info or {}).pop(_FIELD, (0, 0))
+    began = time.monotonic()
+    while process == _process and _answered[serial % _SLOTS] < serial:
+        waited = time.monotonic() - began
+        if waited > WAIT_SECONDS:
+            logger.warning("the task %s begins before it is acknowledged, and may run twice", task.request.id)
+            return
+        time.sleep(max(_PAUSE_SECONDS, waited / 10))

@@ -1,0 +1,74 @@
+"""Calls that Celery lacks: send a task in a transaction, and list the tasks that wait for their time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any
+
+from quorate.ops.integrations.celery.broker.envelopes import headers_of, time_of
+from quorate.ops.integrations.celery.broker.options import read_options, read_url
+from quorate.ops.integrations.celery.broker.publishing import withheld
+from quorate.ops.integrations.celery.broker.topology import Topology
+from quorate.ops.integrations.celery.transport import Transport
+from quorate.ops.integrations.clients import shared_client
+from quorate.primitives import steps
+from quorate.primitives.together import split_name
+
+
+@dataclass(frozen=True)
+class WaitingTask:
+    """A task with an ``eta`` or a ``countdown`` that is not due yet."""
+
+    id: str
+    """What ``app.control.revoke`` takes."""
+    name: str
+    queue: str
+    eta: datetime
+
+
+def _broker(app: Any) -> tuple[Any, Any]:
+    """Returns the client and the options of an app's broker."""
+    with app.connection_for_write() as connection:
+        if not isinstance(connection.transport, Transport):
+            raise ValueError(f"the broker is {connection.as_uri()}; set broker_url to a quorate:// URL")  # noqa: TRY004
+        settings = connection.transport_options
+        return shared_client(read_url(connection), settings), read_options(settings)
+
+
+def waiting(app: Any, queue: str | None = None) -> Iterator[WaitingTask]:
+    """Yields the tasks that wait for their time in a queue, or in all. It reads all their messages."""
+    topology = Topology(*(broker := _broker(app)))
+    for name in topology.queues() if queue is None else [queue]:
+        for task in topology.work_queue(name).tasks(timeout=broker[1].call_timeout):
+            headers = headers_of(task.value)
+            eta = time_of(headers.get("eta"))
+            if task.state != "dead" and eta is not None and eta > app.now():
+                yield WaitingTask(str(headers.get("id")), str(headers.get("task")), name, eta)
+
+
+def step(together: Any, signature: Any) -> steps.Step[int]:
+    """Returns the step of a transaction that sends a task or a chain.
+
+    ``together`` is what ``client.together(key)`` returns. The broker's option ``together`` must put the
+    task's queue under the same key. Raises ValueError otherwise, and TooLarge above 1 MiB."""
+    app = signature.app
+    client, options = _broker(app)
+    if app.conf.task_always_eager:
+        raise ValueError("task_always_eager would run the task outside the transaction; switch it off")
+    if together.namespace != client.namespace:
+        raise ValueError(f"the broker's namespace is {client.namespace!r}; open the key in that namespace")
+    with withheld() as submissions:
+        signature.apply_async()
+    if len(submissions) != 1:
+        raise ValueError(f"{signature!r} is {len(submissions)} messages; give a step for each task")
+    full_name, value, settings = submissions[0]
+    key, name = split_name(full_name)
+    if key != together.key:
+        wanted = {name.removeprefix(f"{options.prefix}queue/"): together.key}
+        raise ValueError(
+            f"the task's queue does not lie under the key {together.key!r}; in all programs, set"
+            f" broker_transport_options = {{'together': {wanted}}}"
+        )
+    return steps.step(together.work_queue(name, attempts=options.attempts).submit, value, **settings)

@@ -1,0 +1,43 @@
+"""Removes what other programs have left behind. No program runs for that purpose, so each does its share."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+import time
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.errors import ClientClosed, PermissionDenied, QuorateError
+
+PAUSE_S: Final = 15.0
+TIMEOUT_S: Final = 30.0
+"""For each call of a chore."""
+
+logger: Final = logging.getLogger("quorate.chores")
+
+
+class Chore:
+    """Work that a thread repeats until its client is closed."""
+
+    def __init__(self, work: Callable[[], object]) -> None:
+        self._work: Final = work
+        self._process = 0
+
+    def start(self) -> None:
+        """Starts the thread, unless this process has it."""
+        if self._process != (process := os.getpid()):
+            self._process = process
+            threading.Thread(target=self._repeat, name="quorate chore", daemon=True).start()
+
+    def _repeat(self) -> None:
+        while True:
+            time.sleep(PAUSE_S)
+            try:
+                self._work()
+            except (ClientClosed, PermissionDenied) as error:
+                logger.debug("leaves the cleaning up to other programs: %s", error)
+                return
+            except (QuorateError, TimeoutError) as error:
+                logger.debug("cleans up later: %s", error)

@@ -1,0 +1,124 @@
+"""Tells an outage from an election or a slow call, so that a web request fails before it is killed.
+
+Once a call has waited for a moment, the process asks the cluster one cheap question. The cluster is *down*
+while that question stays open for too long. Later calls then fail at once, so a tool's retries do not
+multiply the wait.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import cache
+from typing import Any, Final
+
+from quorate.primitives.errors import (
+    ClientClosed,
+    OutcomeUnknown,
+    Overloaded,
+    SessionClosing,
+    SessionLost,
+    Unavailable,
+)
+from quorate.router.blocking.handles import Client
+from quorate.router.blocking.waits import CHECK_SECONDS, this_thread
+from quorate.router.session.node_requests import unreachable
+
+TRANSIENT: Final = (OutcomeUnknown, Overloaded, SessionClosing, SessionLost, TimeoutError, Unavailable)
+"""Errors after which the same call may succeed."""
+CONNECT_S: Final = 4.0
+"""The default of Celery's ``broker_connection_timeout``."""
+REFUSED: Final = 0.5
+SILENT: Final = 2.5
+"""After how many connection timeouts the cluster is down: if every node refuses, and otherwise."""
+
+
+class ClusterDown(TimeoutError):
+    """The cluster is down. A write that raises it may have taken effect."""
+
+
+@dataclass(slots=True)
+class _Question:
+    call: Future[bool]
+    asked_at: float
+    process: int
+    is_refused: bool = False
+
+
+class Outage:
+    """What a process knows of an outage. Any thread may call the methods."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self._client: Final = client
+        self._name: Final = name
+        self._question: _Question | None = None
+
+    def _open(self) -> _Question | None:
+        question = self._question
+        is_open = question is not None and question.process == os.getpid() and not question.call.done()
+        return question if is_open else None
+
+    def ask(self) -> None:
+        """Begins to find out whether the cluster is down. Does not wait."""
+        client, question = self._client, self._open()
+
+        def note(reaching: Future[None]) -> None:
+            if question is not None:
+                question.is_refused = isinstance(reaching.exception(), Unavailable)
+
+        try:
+            if question is None:
+                call = client.submit(client.exists, self._name)
+                question = self._question = _Question(call, time.monotonic(), os.getpid())
+            client.submit(client.reach, timeout=CHECK_SECONDS).add_done_callback(note)
+        except ClientClosed:  # Calls then fail by themselves.
+            self._question = None
+
+    def reason(self, connect_s: float | None) -> str:
+        """Why the cluster counts as down; empty if it does not."""
+        if (question := self._open()) is None:
+            return ""
+        waited_s = time.monotonic() - question.asked_at
+        if waited_s < (connect_s or CONNECT_S) * (REFUSED if question.is_refused else SILENT):
+            return ""
+        failures = self._client.failures
+        cause = unreachable(failures) if failures else "it may lack a majority, see `quorate status`"
+        return f"the cluster has not answered for {waited_s:.0f} s: {cause}"
+
+    @contextmanager
+    def heeded(self, connect_s: float | None, error: type[ClusterDown] = ClusterDown) -> Iterator[None]:
+        """A block whose calls raise ``error`` while the cluster is down. A Celery task waits on instead: no
+        web server kills it, and a chain ends if its task cannot send the next one."""
+
+        def check(*, is_slow: bool = True) -> None:
+            if is_slow:
+                self.ask()
+            if text := self.reason(connect_s):
+                raise error(text)
+
+        outer = this_thread.check
+        if not is_in_task():
+            check(is_slow=False)
+            this_thread.check = check
+        try:
+            yield
+        finally:
+            this_thread.check = outer
+
+
+@cache
+def outage_of(client: Client, name: str) -> Outage:
+    """Returns the process's :class:`Outage`. ``name`` is a primitive that the tool may read."""
+    return Outage(client, name)
+
+
+def is_in_task() -> bool:
+    """Whether the calling thread runs a task of a Celery worker."""
+    state: Any = sys.modules.get("celery._state")
+    task = None if state is None else state.get_current_worker_task()
+    return task is not None and not task.request.is_eager

@@ -1,0 +1,260 @@
+"""Stores values of up to 64 MiB in parts. Their *owner*, an entry or a message, has only a reference.
+
+The parts lie in a sorted map:
+
+| key | value |
+|---|---|
+| ``part/ID/N`` | the Nth part of the encoded value |
+| ``new/ID`` | a note with the owner, which may not be written yet |
+| ``used/ID`` | the same, afterwards |
+| ``sweeping`` | put for a while by the program that looks for parts without an owner |
+
+A writer puts the parts under its session, so they go if it dies. Then it puts the note, gives the parts the
+owner's time to live, writes the owner, and renames the note. So a reference never precedes its parts. Parts
+never change, so a reader gets the whole value or none.
+
+Whoever removes an owner removes its parts. If that program dies in between, a sweep does it. A sweep also
+renames a note that has been new for too long. That fences its writer, whose call then fails.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from functools import cache
+from typing import Any, Final
+from uuid import uuid4
+
+import cbor2
+
+from quorate.ops.integrations import chores
+from quorate.ops.integrations.clients import call_each
+from quorate.primitives.errors import TooLarge, Unavailable
+from quorate.primitives.limits import VALUE_BYTES_MAX
+from quorate.primitives.steps import NotApplied, step
+from quorate.router.blocking.handles import Client
+
+BYTES_MAX: Final = (64 << 20) + (64 << 10)
+"""64 MiB, and room for what a tool wraps them in."""
+WHOLE_BYTES_MAX: Final = VALUE_BYTES_MAX - 16
+"""A text or bytes up to this size need no parts."""
+PART_BYTES: Final = 512 << 10
+WINDOW: Final = 4
+"""Parts under way at a time. More would hold up the other calls of their group."""
+MARGIN_S: Final = 10.0
+"""Parts live this much longer than their owner, whose time begins later."""
+NEW_S: Final = 60.0
+"""The time that a writer has from its note to its owner."""
+_MARK: Final = b"N.parts "
+"""Begins a reference. It is also a pickle of None, so the caches of former releases see a miss."""
+
+Owner = dict[str, Any]
+"""``map`` and ``key``; or ``queue`` and, once it is known, ``task``, whose value has the field ``parts``."""
+
+
+def is_reference(value: object) -> bool:
+    """Whether a stored value stands for one in parts."""
+    return type(value) is bytes and value.startswith(_MARK)
+
+
+def is_large(value: object) -> bool:
+    """Whether it is a text or bytes that need parts."""
+    if isinstance(value, str) and 4 * len(value) > WHOLE_BYTES_MAX:
+        value = value.encode()
+    return isinstance(value, bytes) and len(value) > WHOLE_BYTES_MAX
+
+
+def _id(reference: bytes) -> str:
+    return reference.removeprefix(_MARK).decode()
+
+
+def _keys(reference: bytes) -> list[str]:
+    id = _id(reference)
+    return [f"part/{id}/{number}" for number in range(int(id.partition("-")[2]))]
+
+
+def _longer(ttl: float | None) -> float | None:
+    return None if ttl is None else ttl + MARGIN_S
+
+
+class Parts:
+    """The large values of one tool. Threads can share it. ``timeout`` is for each call to the cluster."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self._client: Final = client
+        self._map: Final = client.sorted_map(name, pinned=True)
+        self.sweeper: Final = chores.Chore(self.sweep)
+
+    def _cut(self, value: Any) -> tuple[bytes, Iterator[tuple[str, bytes]]]:
+        """Returns a new reference, and each part with its key. Raises TooLarge."""
+        data = cbor2.dumps(value)
+        if len(data) > BYTES_MAX:
+            raise TooLarge(f"a value of {len(data):,} bytes; at most 64 MiB are stored")
+        starts = range(0, len(data), PART_BYTES)
+        reference = _MARK + f"{uuid4().hex}-{len(starts)}".encode()
+        return reference, zip(_keys(reference), (data[at : at + PART_BYTES] for at in starts), strict=True)
+
+    def put_briefly(self, value: Any, ttl: float, *, timeout: float | None) -> bytes:
+        """Stores a value that no owner keeps, and returns its reference."""
+        reference, parts = self._cut(value)
+        call_each(self._client, WINDOW, self._map.put, parts, ttl=_longer(ttl), timeout=timeout)
+        return reference
+
+    @contextmanager
+    def stored(
+        self, value: Any, owner: Owner, ttl: float | None, *, timeout: float | None
+    ) -> Iterator[bytes]:
+        """Stores a value, and yields the reference, which the block may write to the owner. Raises TooLarge,
+        and Unavailable if the parts were removed meanwhile."""
+        reference, parts = self._cut(value)
+        self.sweeper.start()
+        try:
+            call_each(self._client, WINDOW, self._map.put, parts, session=True, timeout=timeout)
+            began = time.time()
+            note: Any = {"owner": owner, "at": began}
+            self._map.put(f"new/{_id(reference)}", note, ttl=_longer(ttl), timeout=timeout)
+            if not self._set_ttl(_keys(reference), ttl, timeout):
+                raise Unavailable("the session was lost while a large value was stored; store it again")
+        except Exception:
+            for key in (*_keys(reference), f"new/{_id(reference)}"):  # The session may live on.
+                self._client.submit(self._map.remove, key)
+            raise
+        yield reference
+        is_in_time = self._rename(reference, owner, ttl, timeout)
+        if not self._is_used(reference, owner, timeout):
+            self.discard(reference, timeout=timeout)
+        if not is_in_time and (ttl is None or time.time() < began + ttl):  # Otherwise it has expired.
+            raise Unavailable(f"a large value took over {NEW_S:.0f} s and may be removed; store it again")
+
+    def _set_ttl(self, keys: list[str], ttl: float | None, timeout: float | None) -> bool:
+        arguments = [(key, _longer(ttl)) for key in keys]
+        return all(call_each(self._client, WINDOW, self._map.set_ttl, arguments, timeout=timeout))
+
+    def _rename(self, reference: bytes, owner: Owner, ttl: float | None, timeout: float | None) -> bool:
+        """Returns False if another program has renamed the note."""
+        id, note = _id(reference), {"owner": owner}
+        steps = step(self._map.remove, f"new/{id}"), step(self._map.put, f"used/{id}", note, ttl=_longer(ttl))
+        try:
+            self._client.transact(*steps, timeout=timeout)
+        except NotApplied:
+            return False
+        return True
+
+    def read(self, reference: bytes, *, timeout: float | None) -> Any:
+        """Returns the value, or None if it is gone."""
+        keys = [(key,) for key in _keys(reference)]
+        parts: list[Any] = call_each(self._client, WINDOW, self._map.get, keys, timeout=timeout)
+        return None if None in parts else cbor2.loads(b"".join(parts))
+
+    def renew(self, reference: object, ttl: float | None, *, timeout: float | None) -> None:
+        """Sets the time to live, if it is a reference."""
+        if isinstance(reference, bytes) and is_reference(reference):
+            self._set_ttl([f"used/{_id(reference)}", *_keys(reference)], ttl, timeout)
+
+    def discard(self, reference: object, *, timeout: float | None) -> None:
+        """Removes the parts, if it is a reference. A new note stays for its writer."""
+        if isinstance(reference, bytes) and is_reference(reference):
+            call_each(self._client, WINDOW, self._map.remove, zip(_keys(reference)), timeout=timeout)
+            self._map.remove(f"used/{_id(reference)}", timeout=timeout)
+
+    # --- Parts without an owner -----------------------------------------------------------------------
+
+    def _notes(self, state: str, timeout: float | None) -> list[tuple[bytes, Any]]:
+        found = self._map.prefix(f"{state}/", timeout=timeout)
+        return [(_MARK + str(key).partition("/")[2].encode(), note) for key, note in found]
+
+    def _is_used(self, reference: bytes, owner: Owner, timeout: float | None) -> bool:
+        """Whether the owner has the reference. Adds the task to an owner that lacks it."""
+        if "map" in owner:
+            entry = self._client.map(owner["map"]).entry(owner["key"], timeout=timeout)
+            return entry is not None and entry.value == reference
+        queue = self._client.work_queue(owner["queue"])
+        known = owner.get("task")
+        for task in queue.tasks(timeout=timeout) if known is None else [queue.get(known, timeout=timeout)]:
+            if task is not None and isinstance(task.value, dict) and task.value.get("parts") == reference:
+                owner["task"] = task.id
+                return True
+        return False
+
+    def discard_unused(self, is_suspect: Callable[[Owner], object], *, timeout: float | None) -> None:
+        """Removes the values whose owners are suspect and do not have them any more."""
+        for reference, note in self._notes("used", timeout):
+            if is_suspect(note["owner"]) and not self._is_used(reference, note["owner"], timeout):
+                self.discard(reference, timeout=timeout)
+
+    def sweep(self) -> None:
+        """Removes all values without an owner, unless another program has just begun that."""
+        timeout, notes = chores.TIMEOUT_S, self._map
+        if not any(notes.count(prefix=prefix, timeout=timeout) for prefix in ("new/", "used/")):
+            return
+        if notes.put_if_absent("sweeping", None, ttl=chores.PAUSE_S / 2, timeout=timeout):
+            for reference, note in self._notes("new", timeout):
+                if time.time() - note["at"] > NEW_S:
+                    self._is_used(reference, note["owner"], timeout)
+                    self._rename(reference, note["owner"], None, timeout)
+            self.discard_unused(bool, timeout=timeout)
+
+
+@cache
+def parts_of(client: Client, name: str) -> Parts:
+    """Returns the process's :class:`Parts` in the sorted map of this name."""
+    return Parts(client, name)
+
+
+class LargeMap:
+    """A map whose texts and bytes may have 64 MiB. No value is None."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self.map: Final = client.map(name)
+        self.parts: Final = parts_of(client, f"{name}/parts")
+
+    def stored(
+        self, key: Any, value: Any, ttl: float | None, *, timeout: float | None
+    ) -> AbstractContextManager[Any]:
+        """Yields what the block may put under ``key``: the value, or a reference; see ``Parts.stored``."""
+        self.parts.sweeper.start()
+        if not is_large(value):
+            return nullcontext(value)
+        return self.parts.stored(value, {"map": self.map.name, "key": key}, ttl, timeout=timeout)
+
+    def whole(self, key: Any, found: Any, *, timeout: float | None) -> Any:
+        """Returns the value for what was found under ``key``; None if it is gone."""
+        while is_reference(found):
+            if (value := self.parts.read(found, timeout=timeout)) is not None:
+                return value
+            before, found = found, self.map.get(key, timeout=timeout)  # It may have been replaced.
+            if found == before:
+                return None
+        return found
+
+    def get(self, key: Any, *, timeout: float | None) -> Any:
+        """Returns the value, or None."""
+        return self.whole(key, self.map.get(key, timeout=timeout), timeout=timeout)
+
+    def get_many(self, keys: Collection[Any], *, timeout: float | None) -> dict[Any, Any]:
+        """Returns the values of those keys that have one."""
+        found = self.map.get_many(keys, timeout=timeout)
+        values = {key: self.whole(key, one, timeout=timeout) for key, one in found.items()}
+        return {key: value for key, value in values.items() if value is not None}
+
+    def put(self, key: Any, value: Any, *, ttl: float | None, timeout: float | None) -> None:
+        """Sets an entry."""
+        with self.stored(key, value, ttl, timeout=timeout) as stored:
+            former = self.map.get_and_put(key, stored, ttl=ttl, timeout=timeout)
+        self.parts.discard(former and former.value, timeout=timeout)
+
+    def remove(self, key: Any, *, timeout: float | None) -> bool:
+        """Removes an entry. Returns whether there was one."""
+        former = self.map.pop(key, timeout=timeout)
+        self.parts.discard(former, timeout=timeout)
+        return former is not None
+
+    def set_ttl(self, key: Any, ttl: float | None, *, timeout: float | None) -> bool:
+        """Sets the time to live. Returns whether there is an entry."""
+        self.parts.renew(self.map.get(key, timeout=timeout), ttl, timeout=timeout)
+        return self.map.set_ttl(key, ttl, timeout=timeout)
+
+    def discard_former(self, keys: Collection[Any] | None, *, timeout: float | None) -> None:
+        """Removes the parts of former values, after these keys were changed in the map itself; None: all."""
+        self.parts.discard_unused(lambda owner: keys is None or owner["key"] in keys, timeout=timeout)

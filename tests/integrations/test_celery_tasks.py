@@ -1,0 +1,93 @@
+"""Tasks as steps of transactions, and tasks that wait for their time. No worker runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from celery import Celery, group
+
+import quorate
+import quorate.celery
+from quorate.blocking import Client
+from quorate.ops.integrations.celery.broker.envelopes import headers_of
+from quorate.ops.integrations.clients import shared_client
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture
+def app(quorate_url: str) -> Iterator[Any]:
+    with Celery("shop", broker=quorate_url, set_as_current=False, fixups=[]) as made:
+        made.conf.update(
+            broker_transport_options={"together": {"shipping": "shop"}}, broker_connection_timeout=GUARD_S,
+            task_routes={"ship": "shipping"},
+        )  # fmt: skip
+        yield made
+        made.pool.force_close_all()
+    shared_client(quorate_url, {}).close()
+
+
+def ready(app: Any, queue: str) -> list[Any]:
+    with app.connection() as connection:
+        bound = app.amqp.queues[queue](connection.default_channel)
+        return list(iter(lambda: bound.get(no_ack=True), None))
+
+
+def test_a_task_is_sent_if_and_only_if_its_transaction_takes_effect(app: Any, quorate_client: Client) -> None:
+    shop = quorate_client.together("shop")
+    stock = shop.counter("stock")
+    stock.set(1)
+
+    def sell(order: int) -> None:
+        sending = quorate.celery.step(shop, app.signature("ship", [order]) | app.signature("bill"))
+        shop.transact(sending, quorate.step(stock.compare_and_set, 1, 0))
+
+    sell(7)
+    with pytest.raises(quorate.NotApplied):
+        sell(8)
+    assert [message.payload[0] for message in ready(app, "shipping")] == [[7]]
+    assert ready(app, "celery") == []
+
+
+async def test_an_async_client_takes_the_step_too(app: Any, quorate_url: str) -> None:
+    async with quorate.connect(quorate_url) as client:
+        shop = client.together("shop")
+        await shop.transact(quorate.celery.step(shop, app.signature("ship", [7])))
+    assert len(ready(app, "shipping")) == 1
+
+
+def test_what_cannot_be_a_step_is_refused_with_the_remedy(app: Any, quorate_client: Client) -> None:
+    shop, ship = quorate_client.together("shop"), app.signature("ship")
+    for together, signature, text in [
+        (shop, app.signature("bill"), r"set broker_transport_options = \{'together': \{'celery': 'shop'\}\}"),
+        (shop, group(ship.clone(), ship.clone(), app=app), "is 2 messages; give a step for each"),
+        (shop, ship.clone(["x" * (1 << 20)]), "can have 1 MiB"),
+        (quorate_client.together("shop", namespace="other"), ship, "open the key in that namespace"),
+    ]:
+        with pytest.raises((ValueError, quorate.TooLarge), match=text):
+            quorate.celery.step(together, signature)
+    assert ready(app, "shipping") == ready(app, "celery") == []
+
+
+def test_tasks_that_wait_are_listed_until_revoked_or_purged(app: Any, quorate_client: Client) -> None:
+    shop = quorate_client.together("shop")
+    app.send_task("bill", task_id="now")
+    for name, argument in (("small", ""), ("large", "x" * (1 << 20)), ("kept", "")):
+        app.send_task("bill", [argument], task_id=name, countdown=3600)
+    shop.transact(quorate.celery.step(shop, app.signature("ship", task_id="step", countdown=3600)))
+    assert [(task.id, task.name, task.queue) for task in quorate.celery.waiting(app)] == [
+        *((name, "bill", "celery") for name in ("small", "large", "kept")), ("step", "ship", "shipping"),
+    ]  # fmt: skip
+    app.control.revoke("kept", destination=["one@worker"])
+    app.control.revoke(["small", "large", "step", "unknown"])
+    assert [task.id for task in quorate.celery.waiting(app)] == ["kept"]
+    queue = quorate_client.work_queue("celery/queue/celery")
+    due = [headers_of(task.value)["id"] for task in queue.tasks() if task.state == "ready"]
+    assert sorted(due) == ["large", "now", "small"]  # A worker will mark the revoked ones.
+    app.control.purge()
+    assert list(quorate.celery.waiting(app)) == []
+    assert quorate_client.map("celery/delayed").size() == 0
+    assert quorate_client.sorted_map("celery/parts").size() == 0

@@ -1,0 +1,70 @@
+"""Several beats on the schedules of django-celery-beat, each a process of its own."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from contextlib import ExitStack
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from quorate.blocking import Client
+from tests.helpers.waiting import GUARD_S, wait_until
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long("scenarios")]
+
+SETTINGS = """
+INSTALLED_APPS, USE_TZ = ["django_celery_beat"], True
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db", "OPTIONS": {"timeout": 60}}}
+"""
+APP = """
+import os, celery, quorate.celery
+app = celery.Celery("shop", broker="memory://")
+app.conf.update(beat_quorate_options={"session_timeout": 2}, result_expires=None, beat_max_loop_interval=0.1)
+
+@celery.signals.after_task_publish.connect
+def note(**_):
+    from django_celery_beat.models import PeriodicTask
+    with open("sent", "a") as sent:
+        print(os.getpid(), PeriodicTask.objects.get().total_run_count, file=sent)
+"""
+SCHEDULE = """
+import django; django.setup()
+from django.core.management import call_command
+from django_celery_beat.models import IntervalSchedule, PeriodicTask
+call_command("migrate", verbosity=0)
+every = IntervalSchedule.objects.create(every=200_000, period="microseconds")
+PeriodicTask.objects.create(name="poll", task="shop.poll", interval=every)
+"""
+
+
+def test_one_of_several_beats_sends_and_no_run_is_sent_twice(
+    quorate_url: str, quorate_client: Client, tmp_path: Path
+) -> None:
+    pytest.importorskip("django_celery_beat")
+    (tmp_path / "settings.py").write_text(SETTINGS)
+    (tmp_path / "shop.py").write_text(APP)
+    (tmp_path / "sent").touch()
+    variables = {**os.environ, "DJANGO_SETTINGS_MODULE": "settings", "QUORATE_URL": quorate_url}
+    subprocess.run([sys.executable, "-c", SCHEDULE], cwd=tmp_path, env=variables, check=True)
+    command = [sys.executable, "-m", "celery", "-A", "shop", "beat", "-S", "quorate.celery:DatabaseScheduler"]
+
+    def sent() -> list[tuple[int, ...]]:
+        return [tuple(map(int, line.split())) for line in (tmp_path / "sent").read_text().split("\n")[:-1]]
+
+    with ExitStack() as stack:
+        beats = {}
+        for _ in range(3):
+            beat = stack.enter_context(subprocess.Popen(command, cwd=tmp_path, env=variables))
+            stack.callback(beat.kill)
+            beats[beat.pid] = beat
+        wait_until(lambda: quorate_client.lock("celery beat").waiting() == 2)
+        for end in ("kill", "terminate", "terminate"):
+            wait_until(lambda: len(runs := sent()) > 2 and runs[-3][0] in beats)
+            sender = beats.pop(sent()[-1][0])
+            getattr(sender, end)()
+            sender.wait(GUARD_S)
+    assert all(before[1] < after[1] for before, after in pairwise(sent()))
