@@ -12,7 +12,7 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache
 from typing import Any, Final
@@ -25,8 +25,9 @@ from quorate.primitives.errors import (
     SessionLost,
     Unavailable,
 )
+from quorate.router.blocking.client import is_refused
 from quorate.router.blocking.handles import Client
-from quorate.router.blocking.waits import CHECK_SECONDS, this_thread
+from quorate.router.blocking.waits import this_thread
 from quorate.router.session.node_requests import unreachable
 
 TRANSIENT: Final = (OutcomeUnknown, Overloaded, SessionClosing, SessionLost, TimeoutError, Unavailable)
@@ -42,12 +43,11 @@ class ClusterDown(TimeoutError):
     """The cluster is down. A write that raises it may have taken effect."""
 
 
-@dataclass(slots=True)
+@dataclass(frozen=True, slots=True)
 class _Question:
     call: Future[bool]
     asked_at: float
     process: int
-    is_refused: bool = False
 
 
 class Outage:
@@ -65,26 +65,17 @@ class Outage:
 
     def ask(self) -> None:
         """Begins to find out whether the cluster is down. Does not wait."""
-        client, question = self._client, self._open()
-
-        def note(reaching: Future[None]) -> None:
-            if question is not None:
-                question.is_refused = isinstance(reaching.exception(), Unavailable)
-
-        try:
-            if question is None:
-                call = client.submit(client.exists, self._name)
-                question = self._question = _Question(call, time.monotonic(), os.getpid())
-            client.submit(client.reach, timeout=CHECK_SECONDS).add_done_callback(note)
-        except ClientClosed:  # Calls then fail by themselves.
-            self._question = None
+        if self._open() is None:
+            with suppress(ClientClosed):  # Calls then fail by themselves.
+                call = self._client.submit(self._client.exists, self._name)
+                self._question = _Question(call, time.monotonic(), os.getpid())
 
     def reason(self, connect_s: float | None) -> str:
         """Why the cluster counts as down; empty if it does not."""
         if (question := self._open()) is None:
             return ""
         waited_s = time.monotonic() - question.asked_at
-        if waited_s < (connect_s or CONNECT_S) * (REFUSED if question.is_refused else SILENT):
+        if waited_s < (connect_s or CONNECT_S) * (REFUSED if is_refused(self._client) else SILENT):
             return ""
         failures = self._client.failures
         cause = unreachable(failures) if failures else "it may lack a majority, see `quorate status`"

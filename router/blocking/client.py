@@ -51,3 +51,8 @@ def end_with(client: Client, error: Exception) -> None:
     """Ends a client because of ``error``, from any thread. Calls that wait and later ones raise it, and so
     does leaving the client's block."""
     client._sessions.connection.fail(error)
+
+
+def is_refused(client: Client) -> bool:
+    """Whether no node is connected, and every address has refused when it was last tried."""
+    return bool(client.failures) and client._sessions.connection.client.driver.core.node_requests.is_refused
