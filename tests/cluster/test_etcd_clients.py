@@ -223,6 +223,7 @@ def test_json_is_served_at_the_paths_that_etcd_takes(nodes: Nodes, path: str) ->
         assert "header" in json.load(answer)
 
 
+@pytest.mark.long("faults")
 def test_a_node_that_stops_sends_its_clients_elsewhere(nodes: Nodes) -> None:
     request = urllib.request.Request(
         f"http://{nodes.address('n3')}/v3/watch", json.dumps({"create_request": {"key": "YQ=="}}).encode()

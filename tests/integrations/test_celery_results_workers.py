@@ -75,6 +75,7 @@ def run_deadly_chord(app: Any, url: str) -> None:
     assert shared_client(url, BRIEF).map("notes").contains("died")
 
 
+@pytest.mark.long("scenarios")
 def test_a_caller_gets_progress_groups_and_the_failure_of_a_large_result(app: Any, quorate_url: str) -> None:
     repeat, notes = app.tasks["repeat"], shared_client(quorate_url, BRIEF).map("notes")
     with worker(quorate_url, "threads"):

@@ -175,6 +175,7 @@ class Command(LockedCommand):
 """
 
 
+@pytest.mark.long("scenarios")
 def test_a_locked_command_runs_in_one_process_at_a_time(
     quorate_url: str, quorate_client: quorate.blocking.Client, tmp_path: Path
 ) -> None:

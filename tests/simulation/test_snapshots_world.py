@@ -13,6 +13,7 @@ AWAY = Setting(workloads=("counter", "register"), groups=1, faults=("crash", "is
 """Faults that keep nodes away for a while. Most seeds cut logs down to a few entries."""
 
 
+@pytest.mark.long("seeds")
 def test_replicas_that_were_away_are_brought_up_to_date_by_snapshots() -> None:
     installed = 0
     for seed in range(500, 500 + 3 * TIMES):

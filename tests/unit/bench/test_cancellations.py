@@ -80,6 +80,7 @@ async def cancelled(seed: int, count: int, *, loses: bool = False) -> tuple[Repe
     return group, tally
 
 
+@pytest.mark.long("laboratory")
 async def test_cancelled_calls_leave_the_primitives_as_if_never_called(autojump_clock: MockClock) -> None:
     group, tally = await cancelled(1, COUNT)
     assert min(tally.cancelled.values()) > COUNT // 200  # Each kind of call, some times.

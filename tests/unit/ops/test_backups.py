@@ -93,6 +93,7 @@ async def check(client: quorate.Client) -> None:
     assert await client.etcd().get("key") == b"value"
 
 
+@pytest.mark.long("scenarios")
 @pytest.mark.cluster
 async def test_a_busy_cluster_goes_on_from_its_backup_in_another_size(tmp_path: Path) -> None:
     backup, directory = tmp_path / "cluster.backup", tmp_path / "directory"

@@ -92,6 +92,7 @@ def test_the_cluster_is_that_of_the_line(program: Program) -> None:
 NAMES = st.lists(st.text(st.characters(codec="utf-8", categories=("L", "N", "P", "S", "Zs"))), max_size=20)
 
 
+@pytest.mark.long("scenarios")
 @given(NAMES, st.sampled_from(["", "'", '"']))
 def test_what_it_types_into_bash_is_read_as_it_was(names: list[str], quote: str) -> None:
     for name in names:

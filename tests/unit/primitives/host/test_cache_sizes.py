@@ -38,6 +38,7 @@ def test_every_type_is_measured() -> None:
     assert {one.name for one in TYPES} - USES.keys() == {"machine"}
 
 
+@pytest.mark.long("laboratory", but_first=True)
 @pytest.mark.parametrize("kind", ["lock", "counter", "map", "work_queue"])
 async def test_a_cache_counts_about_the_memory_that_it_takes(kind: str) -> None:
     group = Group(limits=AMPLE, rows=CopiedRows())

@@ -27,6 +27,7 @@ def interrupted(*_: object) -> None:
     raise KeyboardInterrupt
 
 
+@pytest.mark.long("faults")
 @pytest.mark.cluster
 @pytest.mark.interpreted
 async def test_a_survivor_keeps_what_it_has_and_fencing_tokens_go_on(
