@@ -30,7 +30,7 @@ import cbor2
 
 from quorate.ops.integrations import chores
 from quorate.ops.integrations.clients import call_each
-from quorate.primitives.errors import TooLarge, Unavailable
+from quorate.primitives.errors import PermissionDenied, TooLarge, Unavailable
 from quorate.primitives.limits import VALUE_BYTES_MAX
 from quorate.primitives.steps import NotApplied, step
 from quorate.router.blocking.handles import Client
@@ -179,7 +179,11 @@ class Parts:
 
     def discard_unused(self, is_suspect: Callable[[Owner], object], *, timeout: float | None) -> None:
         """Removes the values whose owners are suspect and do not have them any more."""
-        for reference, note in self._notes("used", timeout):
+        try:
+            notes = self._notes("used", timeout)
+        except PermissionDenied:  # A user who stores no large values needs no right to their parts.
+            return
+        for reference, note in notes:
             if is_suspect(note["owner"]) and not self._is_used(reference, note["owner"], timeout):
                 self.discard(reference, timeout=timeout)
 

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from collections.abc import Iterator
 from typing import Any
+from uuid import UUID
 
 import pytest
 from celery import Celery, group
 
 import quorate
 import quorate.celery
+import quorate.testing
 from quorate.blocking import Client
+from quorate.django import Cache
 from quorate.ops.integrations.celery.broker.envelopes import headers_of
 from quorate.ops.integrations.clients import shared_client
 from tests.helpers.waiting import GUARD_S
@@ -89,5 +95,42 @@ def test_tasks_that_wait_are_listed_until_revoked_or_purged(app: Any, quorate_cl
     assert sorted(due) == ["large", "now", "small"]  # A worker will mark the revoked ones.
     app.control.purge()
     assert list(quorate.celery.waiting(app)) == []
-    assert quorate_client.map("celery/delayed").size() == 0
+    assert quorate_client.sorted_map("celery/delayed").size() == 0
     assert quorate_client.sorted_map("celery/parts").size() == 0
+
+
+@pytest.mark.parametrize("id", ["reminder", UUID(int=1), 7, "x" * 2000], ids=["text", "uuid", "int", "long"])
+def test_a_revocation_reaches_each_message_with_the_id(app: Any, id: Any) -> None:
+    for name, countdown in (("bill", 7200), ("bill", 3600), ("ship", 600)):
+        app.send_task(name, task_id=id, countdown=countdown)
+    app.send_task("bill", task_id="other", countdown=600)
+    app.control.revoke(id)
+    assert [task.id for task in quorate.celery.waiting(app)] == ["other"]
+
+
+@pytest.mark.long("scenarios")
+def test_a_user_needs_no_rights_to_parts_and_notes_until_it_has_large_values() -> None:
+    with quorate.testing.cluster(1) as cluster:
+
+        def run(*arguments: str, **variables: str) -> str:
+            command = [sys.executable, "-m", "quorate", "--url", cluster.url, *arguments]
+            return subprocess.check_output(command, env={**os.environ, **variables}, text=True).strip()
+
+        prefixes = {name: f"celery/{name}" for name in ("topology", "queue", "exchange")}
+        prefixes["cache"] = "django cache"
+        for role, prefix in prefixes.items():
+            kind = ("--type", "map") if role == "cache" else ()
+            run("role", "set", role, "write", "--prefix", prefix, "--namespace", "", *kind)
+        run("user", "set", "shop", *prefixes)
+        run("user", "set", "root", "admin")
+        options = {"token": run("token", "create", "shop")}
+        run("access", "on", QUORATE_TOKEN=run("token", "create", "root"))
+        with shared_client(cluster.url, options), Celery(broker=cluster.url, set_as_current=False) as app:
+            app.conf.update(broker_transport_options=options, broker_connection_timeout=GUARD_S)
+            app.control.revoke(app.send_task("bill", countdown=600).id)
+            assert app.control.purge() == 1
+            app.pool.force_close_all()
+            cache = Cache(cluster.url, {"OPTIONS": options})
+            assert cache.set_many({"small": 1}) == []
+            with pytest.raises(quorate.PermissionDenied, match="django cache/parts"):
+                cache.set("large", bytes(1 << 20))

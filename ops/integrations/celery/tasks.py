@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
@@ -13,6 +12,7 @@ from quorate.ops.integrations.celery.broker.publishing import withheld
 from quorate.ops.integrations.celery.broker.topology import Topology
 from quorate.ops.integrations.celery.transport import Transport
 from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.outages import outage_of
 from quorate.primitives import steps
 from quorate.primitives.together import split_name
 
@@ -37,15 +37,19 @@ def _broker(app: Any) -> tuple[Any, Any]:
         return shared_client(read_url(connection), settings), read_options(settings)
 
 
-def waiting(app: Any, queue: str | None = None) -> Iterator[WaitingTask]:
-    """Yields the tasks that wait for their time in a queue, or in all. It reads all their messages."""
-    topology = Topology(*(broker := _broker(app)))
-    for name in topology.queues() if queue is None else [queue]:
-        for task in topology.work_queue(name).tasks(timeout=broker[1].call_timeout):
-            headers = headers_of(task.value)
-            eta = time_of(headers.get("eta"))
-            if task.state != "dead" and eta is not None and eta > app.now():
-                yield WaitingTask(str(headers.get("id")), str(headers.get("task")), name, eta)
+def waiting(app: Any, queue: str | None = None) -> list[WaitingTask]:
+    """Returns the tasks that wait for their time in a queue, or in all. It reads all their messages."""
+    client, options = _broker(app)
+    topology = Topology(client, options)
+    with outage_of(client, f"{options.prefix}topology").heeded(app.conf.broker_connection_timeout):
+        found = []
+        for name in topology.queues() if queue is None else [queue]:
+            for task in topology.work_queue(name).tasks(timeout=options.call_timeout):
+                headers = headers_of(task.value)
+                eta = time_of(headers.get("eta"))
+                if task.state != "dead" and eta is not None and eta > app.now():
+                    found.append(WaitingTask(str(headers.get("id")), str(headers.get("task")), name, eta))
+    return found
 
 
 def step(together: Any, signature: Any) -> steps.Step[int]:

@@ -1,7 +1,8 @@
 """Finds Celery's tasks that wait for their time, so that a revocation reaches them in the cluster.
 
-The map ``celery/delayed`` has the id of each such task until it is due. The value has its number in
-each of its queues, or None if a transaction submits it.
+The sorted map ``celery/delayed`` has the id of each such task until it is due. The value has its number in
+each of its queues, or None if the queue must be searched: a transaction submits the task, or several messages
+have its id. A user without the right to this map does without it.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from quorate.ops.integrations.celery.broker.topology import Topology
 from quorate.ops.integrations.clients import call_each
 from quorate.ops.integrations.outages import TRANSIENT
 from quorate.ops.integrations.settings import time_to_live
+from quorate.primitives.errors import PermissionDenied
 from quorate.primitives.limits import KEY_BYTES_MAX
 from quorate.router.blocking.handles import Client
 
@@ -28,8 +30,9 @@ _REVOKED: Final = "quorate_revoked"
 """A header."""
 
 
-def _is_id(id: object) -> bool:
-    return isinstance(id, str) and len(id.encode(errors="replace")) <= KEY_BYTES_MAX
+def _key(id: object) -> str:
+    """An id may also be a UUID or a number. A long one is cut, and shares its note with others."""
+    return str(id).encode(errors="replace")[:KEY_BYTES_MAX].decode(errors="ignore")
 
 
 class Delayed:
@@ -38,53 +41,64 @@ class Delayed:
     def __init__(self, client: Client, topology: Topology, prefix: str) -> None:
         self._client: Final = client
         self._topology: Final = topology
-        self._map: Final = client.map(f"{prefix}delayed", pinned=True)
+        self._map: Final = client.sorted_map(f"{prefix}delayed", pinned=True)
 
     def note(self, envelope: Envelope, numbers: Mapping[str, int | None], timeout: float) -> None:
-        """Notes a message if it is such a task. It is sent already, so an outage raises no error."""
-        if numbers and envelope.due_in >= SECONDS_MIN and _is_id(id := envelope.headers.get("id", 0)):
+        """Notes a message if it is such a task. It is sent already, so a failure raises no error."""
+        if numbers and envelope.due_in >= SECONDS_MIN and (id := envelope.headers.get("id")) is not None:
             try:
-                self._map.put(id, dict(numbers), ttl=time_to_live(envelope.due_in), timeout=timeout)
+                self._put(_key(id), dict(numbers), envelope.due_in, timeout)
+            except PermissionDenied as error:
+                logger.debug("a revocation of the task %r will reach only running workers: %s", id, error)
             except TRANSIENT as error:
                 logger.warning("a revocation of the task %r will reach only running workers: %s", id, error)
 
-    def find(self, ids: list[str], timeout: float) -> Iterator[tuple[str, Any]]:
-        """Yields the queue and the ``TaskInfo`` of each of these tasks that waits. Then forgets them."""
-        found: dict[Any, Any] = self._map.get_many(filter(_is_id, ids), timeout=timeout)
-        unnumbered = set()
-        for id, numbers in found.items():
-            for queue, number in numbers.items():
-                if number is None:
-                    unnumbered.add(queue)
-                    continue
-                task = self._topology.work_queue(queue).get(number, timeout=timeout)
-                if task is not None and headers_of(task.value).get("id") == id:
-                    yield queue, task
-        for queue in unnumbered:
-            tasks = self._topology.work_queue(queue).tasks(timeout=timeout)
-            yield from [(queue, task) for task in tasks if _is_among(task.value, found)]
+    def _put(self, key: str, numbers: dict[str, Any], seconds: float, timeout: float) -> None:
+        while not self._map.put_if_absent(key, numbers, ttl=time_to_live(seconds), timeout=timeout):
+            former: Any = self._map.entry(key, timeout=timeout)
+            if former is not None:
+                ttl = time_to_live(max(seconds, self._map.ttl(key, timeout=timeout) or 0))
+                queues: Any = dict.fromkeys([*former.value, *numbers])
+                if self._map.replace(key, queues, revision=former.revision, ttl=ttl, timeout=timeout):
+                    return
+
+    def find(self, ids: list[Any], timeout: float) -> Iterator[tuple[str, Any]]:
+        """Yields the queue and the ``TaskInfo`` of each message of these tasks. Then forgets them."""
+        wanted = set(map(str, ids))
+        try:
+            found: dict[Any, Any] = self._map.get_many(map(_key, wanted), timeout=timeout)
+        except PermissionDenied:
+            return
+        for queue in {queue for numbers in found.values() for queue in numbers}:
+            tasks = self._topology.work_queue(queue)
+            numbers = [one[queue] for one in found.values() if queue in one]
+            candidates = (tasks.get(number, timeout=timeout) for number in numbers)
+            searched = tasks.tasks(timeout=timeout) if None in numbers else candidates
+            yield from [(queue, task) for task in searched if task and _is_among(task.value, wanted)]
         self._forget(list(found), timeout)
 
     def forget_queue(self, queue: str, timeout: float) -> None:
         """Forgets the tasks that have left a queue by a purge."""
-        notes: Iterator[tuple[Any, Any]] = self._map.items(timeout=timeout)
-        own = [(id, numbers[queue]) for id, numbers in notes if numbers.keys() == {queue}]
-        if own:
-            kept = {task.id for task in self._topology.work_queue(queue).tasks(timeout=timeout)}
-            self._forget([id for id, number in own if number not in kept], timeout)
+        try:
+            notes: list[tuple[Any, Any]] = list(self._map.items(timeout=timeout))
+        except PermissionDenied:
+            return
+        if own := {key for key, numbers in notes if numbers.keys() == {queue}}:
+            tasks = self._topology.work_queue(queue).tasks(timeout=timeout)
+            self._forget([*own - {_key(headers_of(task.value).get("id")) for task in tasks}], timeout)
 
     def _forget(self, ids: list[Any], timeout: float) -> None:
         call_each(self._client, 1000, self._map.remove, zip(ids), timeout=timeout)
 
 
-def _is_among(value: Any, ids: Mapping[str, Any]) -> bool:
+def _is_among(value: Any, ids: set[str]) -> bool:
     headers = headers_of(value)
-    return _is_id(headers.get("id")) and headers["id"] in ids and _REVOKED not in headers
+    return str(headers.get("id")) in ids and _REVOKED not in headers
 
 
-def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[str]:
+def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
     """Returns the ids in a message that is Celery's command ``revoke`` for all workers."""
-    if not exchange.endswith(".pidbox") or "ticket" in message["headers"]:  # Replies have a ticket.
+    if not exchange.endswith(".pidbox") or message["headers"].keys() != {"clock", "expires"}:
         return []
     kind, encoding = message["content_type"], message["content_encoding"]
     match serialization.loads(message["body"], kind, encoding, force=True):  # This process has encoded it.

@@ -88,7 +88,7 @@ class Publisher:
             number = owner["task"] = tasks.submit(envelope.stub(reference), **options, timeout=timeout)
         return number
 
-    def _revoke(self, ids: list[str], timeout: float) -> None:
+    def _revoke(self, ids: list[Any], timeout: float) -> None:
         """Replaces each of these tasks that waits by a copy that any worker discards at once. So a worker
         stores its state and tells its chord, as for a task that it knows to be revoked."""
         for queue, task in self._delayed.find(ids, timeout):
