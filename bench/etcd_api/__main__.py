@@ -19,7 +19,7 @@ from typing import Final
 
 from quorate.bench.etcd_api.client import Connection
 from quorate.bench.etcd_api.comparing import compare, conversation, narrowed
-from quorate.bench.etcd_api.known import row_of
+from quorate.bench.etcd_api.known import row_of, row_of_request
 from quorate.bench.etcd_api.recording import Recording, save
 from quorate.bench.etcd_api.scene import PATIENCE_S
 from quorate.bench.etcd_api.systems import Etcd, Quorate, System
@@ -118,9 +118,14 @@ def _compare_requests(systems: tuple[System, System], seed: int, count: int) -> 
     with ExitStack() as stack:
         etcd, ours = (stack.enter_context(Connection(one.addresses[0], PATIENCE_S)) for one in systems)
         differences = list(compare(conversation(etcd, seed, count), ours))
+    found = 0
     for one in differences:
-        _report(f"seed {seed}, request {one.number}: {one.request}", one.expected, one.got)
-    return len(differences)
+        if row := row_of_request(one.request.name, one.expected, one.got):
+            print(f"seed {seed}, request {one.number}: documented under {row!r}")
+        else:
+            found += 1
+            _report(f"seed {seed}, request {one.number}: {one.request}", one.expected, one.got)
+    return found
 
 
 def _compare_trials(systems: tuple[System, System], seed: int, run: Callable[[System], list[Result]]) -> int:

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from math import ceil
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from quorate.bench.etcd_api.trials import Mismatch
+from quorate.primitives.etcd_steps import Refusal
 
 _TOO_LARGE: Final = [3, "etcdserver: request is too large"]
 _NO_USER: Final = [3, "etcdserver: user name is empty"]
+_OF_RANGES: Final = [[11, Refusal.FUTURE], [11, Refusal.COMPACTED]]
+_OF_PUTS: Final = [[5, Refusal.LEASE_NOT_FOUND], [3, Refusal.KEY_NOT_FOUND]]
 _REMOVED_KEYS_KEPT: Final = 240
 _LEASE_KEYS_A_REVISION: Final = 245
 
@@ -47,3 +50,9 @@ def row_of(mismatch: Mismatch) -> str | None:
         if (known.trial, known.name) == (mismatch.trial, mismatch.name) and known.instead(mismatch):
             return known.row
     return None
+
+
+def row_of_request(name: str, expected: Any, got: Any) -> str | None:
+    """The same for the answers to a random request."""
+    is_known = name == "Txn" and expected in _OF_RANGES and got in _OF_PUTS
+    return "a transaction with two faults" if is_known else None
