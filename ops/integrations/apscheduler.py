@@ -29,10 +29,12 @@ from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
 from apscheduler.schedulers.base import STATE_STOPPED
 
-from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.clients import await_end, shared_client
 from quorate.ops.integrations.mirror import Mirror
+from quorate.ops.integrations.outages import outage_of
 from quorate.ops.integrations.settings import check_options, check_seconds
-from quorate.primitives.errors import QuorateError
+from quorate.primitives.errors import QuorateError, TooLarge
+from quorate.primitives.limits import VALUE_BYTES_MAX
 from quorate.primitives.map import Entry
 from quorate.primitives.watch import Event
 
@@ -43,6 +45,8 @@ CLAIM_WAIT_S: Final = 0.1
 RETRY: Final = timedelta(seconds=1)
 RELOAD: Final = timedelta(seconds=10)
 """Between attempts to load a due job that this program could not load."""
+JOB_BYTES_MAX: Final = VALUE_BYTES_MAX - 256
+"""Leaves room for the fields that a claim adds."""
 _NEVER: Final = datetime.max.replace(tzinfo=UTC)
 
 
@@ -197,8 +201,10 @@ class JobStore(BaseJobStore):
 
     def _record(self, job: Any, **changes: Any) -> dict[str, Any]:
         state = {**job.__getstate__(), **changes}
-        job = pickle.dumps(state, self.pickle_protocol)
-        return {"job": job, "next": _utc(state["next_run_time"]), "written": time.time()}
+        data = pickle.dumps(state, self.pickle_protocol)
+        if not changes and len(data) > JOB_BYTES_MAX:
+            raise TooLarge(f"a job of {len(data):,} bytes; store its data elsewhere, and pass it their name")
+        return {"job": data, "next": _utc(state["next_run_time"]), "written": time.time()}
 
     def _advanced(self, job: Any, following: datetime | None) -> dict[str, Any]:
         if following is None:
@@ -261,10 +267,11 @@ class JobStore(BaseJobStore):
         self._claims.clear()
         end = time.monotonic() + self._timeout
         for claim in unused:
-            wait([claim.call], max(0.0, end - time.monotonic()))
             try:
-                left = max(0.0, end - time.monotonic())
-                self._jobs.compare_and_set(claim.job.id, claim.after, claim.before.value, timeout=left)
+                with outage_of(self._client, self._jobs.name).heeded(None):
+                    await_end(claim.call, max(0.0, end - time.monotonic()))
+                    left = max(0.0, end - time.monotonic())
+                    self._jobs.compare_and_set(claim.job.id, claim.after, claim.before.value, timeout=left)
             except (QuorateError, TimeoutError) as error:
                 claim.call.cancel()
                 self._report_lost(claim, repr(error))

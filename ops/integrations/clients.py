@@ -35,6 +35,11 @@ def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
     return _clients.get(key) or _clients.setdefault(key, connect(url, **options))
 
 
+def await_end(call: Future[Any], seconds: float | None) -> None:
+    """Waits for a submitted call like for a plain one: interrupts and a heeded outage end the wait."""
+    reached(lambda left: bool(wait([call], left).done), seconds)
+
+
 def call_each(
     client: Client, window: int, method: Callable[..., T], arguments: Iterable[tuple[Any, ...]],
     **options: Any,
@@ -45,7 +50,7 @@ def call_each(
     results = []
 
     def finish_first() -> None:
-        reached(lambda seconds: bool(wait([calls[0]], seconds).done), None)
+        await_end(calls[0], None)
         results.append(calls.popleft().result())
 
     try:

@@ -46,6 +46,12 @@ def make_app(settings: dict[str, Any]) -> Any:
         note("began")
         ctypes.PyDLL(None).sleep(seconds)
 
+    @app.task(name="send_when_told", shared=False)
+    def send_when_told() -> Any:
+        note("began")
+        wait_until(lambda: "send" in Path(settings["ledger"]).read_text())
+        return echo.delay(1).id
+
     @app.task(name="kill_worker", shared=False)
     def kill_worker() -> None:
         os.killpg(0, signal.SIGKILL)

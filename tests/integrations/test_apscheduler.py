@@ -238,6 +238,22 @@ def test_a_scheduler_that_shuts_down_gives_back_the_runs_that_it_has_not_submitt
     assert shop.runs == [("job", PAST)]
 
 
+@pytest.mark.long("faults")
+def test_a_shutdown_does_not_wait_for_a_cluster_that_is_down(
+    shop: Shop, quorate_cluster: Cluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    scheduler = shop.scheduler(Stepped)
+    scheduler.add_job("builtins:int", id="job", **ONE_OFF)
+    wait_until(lambda: store(scheduler)._read_changes() or store(scheduler)._due_at)
+    quorate_cluster.kill()
+    try:
+        shop.step(scheduler, lambda: store(scheduler)._claims)
+        scheduler.shutdown()
+    finally:
+        quorate_cluster.heal().wait()
+    assert "the cluster has not answered" in caplog.text
+
+
 def test_a_process_pool_needs_no_quorate_to_load_a_job(shop: Shop) -> None:
     scheduler = shop.scheduler(Stepped)
     scheduler.add_job("builtins:int", id="job", **ONE_OFF)

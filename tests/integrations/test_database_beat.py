@@ -39,6 +39,11 @@ call_command("migrate", verbosity=0)
 every = IntervalSchedule.objects.create(every=200_000, period="microseconds")
 PeriodicTask.objects.create(name="poll", task="shop.poll", interval=every)
 """
+CHANGE = """
+import django; django.setup()
+from django_celery_beat.models import PeriodicTasks
+PeriodicTasks.update_changed()  # Each beat then reads the schedules again.
+"""
 
 
 def test_one_of_several_beats_sends_and_no_run_is_sent_twice(
@@ -64,6 +69,7 @@ def test_one_of_several_beats_sends_and_no_run_is_sent_twice(
         wait_until(lambda: quorate_client.lock("celery beat").waiting() == 2)
         for end in ("kill", "terminate", "terminate"):
             wait_until(lambda: len(runs := sent()) > 2 and runs[-3][0] in beats)
+            subprocess.run([sys.executable, "-c", CHANGE], cwd=tmp_path, env=variables, check=True)
             sender = beats.pop(sent()[-1][0])
             getattr(sender, end)()
             sender.wait(GUARD_S)

@@ -184,6 +184,19 @@ def test_sending_fails_in_an_outage_and_works_after_it(system: Any) -> None:
 
 
 @only_quorate
+def test_the_first_task_that_a_process_sends_outlasts_an_outage(system: Any) -> None:
+    system.app(broker_connection_timeout=2, task_publish_retry=False)
+    worker, app = system.worker(*ALONE), system.app(broker_connection_timeout=GUARD_S)
+    sending = app.tasks["send_when_told"].delay()
+    wait_until(system.ledger.read_text)
+    system.take_down()
+    system.ledger.write_text("send")
+    wait_until(lambda: "Connection to broker lost" in worker.log.read_text())
+    system.bring_back()
+    assert app.AsyncResult(sending.get(GUARD_S)).get(GUARD_S) == 1
+
+
+@only_quorate
 def test_without_a_majority_calls_fail_and_an_election_fails_none(system: Any) -> None:
     app = system.app(broker_transport_options={"call_timeout": 3600})
     result = (app.signature("echo", [1]) | app.signature("echo")).delay()

@@ -5,8 +5,9 @@ from __future__ import annotations
 from concurrent.futures import Future, wait
 from typing import Any, Final
 
-from celery.beat import SchedulingError
+from celery.schedules import schedstate
 from celery.utils.log import get_logger
+from django.db import Error as DatabaseError
 from django_celery_beat import schedulers
 
 from quorate.ops.integrations.celery.timetable import Timetable
@@ -14,6 +15,7 @@ from quorate.ops.integrations.outages import TRANSIENT
 from quorate.router.blocking.handles import Grant
 
 TICK_S: Final = 1.0
+CALL_TIMEOUT_S: Final = 5.0
 
 logger: Final = get_logger("celery.beat.quorate")
 
@@ -21,8 +23,8 @@ logger: Final = get_logger("celery.beat.quorate")
 class DatabaseScheduler(schedulers.DatabaseScheduler):
     """``celery beat -S quorate.celery:DatabaseScheduler``. It has the lock and the settings of ``Scheduler``.
 
-    The sender saves each run in Django's database before it sends it, and the next sender reads that anew. So
-    no run is sent twice. One is lost if its beat dies in between."""
+    The lock chooses the sender, but safety does not rest on it. The sender counts a run in Django's database,
+    unless the count there has changed, and sends only afterwards. So no run is sent twice."""
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
         self._timetable: Final = Timetable(app)
@@ -30,45 +32,46 @@ class DatabaseScheduler(schedulers.DatabaseScheduler):
         self._grant: Grant | None = None
         super().__init__(app, *args, **kwargs)
 
-    def _is_sender(self) -> bool:
-        return self._grant is not None and not self._grant.lost
-
-    def _take_over(self) -> None:
-        """Waits a moment for the lock. With it, forgets what it has read of the schedules."""
-        self._dirty.clear()
+    def tick(self, *args: Any, **kwargs: Any) -> Any:
+        """Sends what is due, or waits a moment for the lock."""
+        if self._grant is not None and not self._grant.lost:
+            return super().tick(*args, **kwargs)
         lock = self._timetable.lock
         if self._asking is None:
             logger.info("beat: waits for the lock %r", lock.name)
             self._asking = self._timetable.client.submit(lock.acquire)
         if wait([self._asking], TICK_S).done:
             asked, self._asking = self._asking, None
-            self._grant = asked.result()
-            self._initial_read, self._heap = True, None
+            try:
+                self._grant = asked.result()
+            except TRANSIENT as error:
+                logger.warning("beat: asks for the lock again: %r", error)
+                return TICK_S
+            self._read_anew()
             logger.info("beat: has the lock %r, and sends from now on", lock.name)
-
-    def tick(self, *args: Any, **kwargs: Any) -> Any:
-        """Sends what is due, or asks for the lock."""
-        if self._is_sender():
-            return super().tick(*args, **kwargs)
-        try:
-            self._take_over()
-        except TRANSIENT as error:
-            logger.warning("beat: asks for the lock again: %r", error)
-            return TICK_S
         return 0
 
-    def apply_async(self, entry: Any, *args: Any, **kwargs: Any) -> Any:
-        """Saves the run, and then sends it unless another beat may have sent it."""
-        if self._is_sender():
-            entry.save()
-        if not self._is_sender():
-            raise SchedulingError(f"lost the lock, so {entry.name!r} is left to the next beat")
-        return super().apply_async(entry, *args, **kwargs)
+    def _read_anew(self) -> None:
+        self._initial_read, self._heap = True, None
 
-    def sync(self) -> None:
-        """Saves the last runs, unless another beat may have later ones."""
-        if self._is_sender():
-            super().sync()
+    def is_due(self, entry: Any) -> Any:
+        """Counts a run that is due. It stays due while the cluster or the database does not answer."""
+        state, model = super().is_due(entry), entry.model
+        if not state[0]:
+            return state
+        unchanged = self.Model.objects.filter(pk=model.pk, total_run_count=model.total_run_count)
+        try:
+            self._timetable.lock.holder(timeout=CALL_TIMEOUT_S)  # The cluster may be the broker, too.
+            if unchanged.update(last_run_at=entry._default_now(), total_run_count=model.total_run_count + 1):
+                return state
+            self._read_anew()
+        except (*TRANSIENT, DatabaseError) as error:
+            logger.warning("beat: sends %r later: %r", entry.name, error)
+        return schedstate(is_due=False, next=TICK_S)
+
+    def reserve(self, entry: Any) -> Any:
+        """Returns the entry after its run. The database has that, and a later save could undo the next."""
+        return next(entry)
 
     def close(self) -> None:
         """Hands over to the next beat."""

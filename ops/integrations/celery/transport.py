@@ -35,7 +35,7 @@ from quorate.ops.integrations.celery.broker.connection import Connection
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
 from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES
 from quorate.ops.integrations.clients import shared_client
-from quorate.ops.integrations.outages import TRANSIENT, outage_of
+from quorate.ops.integrations.outages import TRANSIENT, is_in_task, outage_of
 
 DRIVER: Final = "quorate"
 
@@ -90,11 +90,12 @@ class Transport(base.Transport):
         return self._url
 
     def establish_connection(self) -> Connection:
-        """Returns a connection once a node has answered."""
+        """Returns a connection once a node has answered. In a task it does not ask: the calls wait there."""
         seconds = self.client.connect_timeout
         try:
-            with self._outage.heeded(seconds):
-                self._cluster.reach(timeout=seconds or self._options.call_timeout)
+            if not is_in_task():
+                with self._outage.heeded(seconds):
+                    self._cluster.reach(timeout=seconds or self._options.call_timeout)
         except TRANSIENT as error:
             raise BrokerUnavailable(str(error)) from error
         return Connection(self.client, self._cluster, self._options, self._outage)
