@@ -4,7 +4,7 @@ The parts lie in a sorted map:
 
 | key | value |
 |---|---|
-| ``part/ID/N`` | the Nth part of the encoded value |
+| ``part/ID/N`` | the Nth part of the value, which begins with ``b`` for bytes or ``t`` for a text |
 | ``new/ID`` | a note with the owner, which may not be written yet |
 | ``used/ID`` | the same, afterwards |
 | ``sweeping`` | put for a while by the program that looks for parts without an owner |
@@ -25,8 +25,6 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import cache
 from typing import Any, Final
 from uuid import uuid4
-
-import cbor2
 
 from quorate.ops.integrations import chores
 from quorate.ops.integrations.clients import call_each
@@ -86,16 +84,16 @@ class Parts:
         self._map: Final = client.sorted_map(name, pinned=True)
         self.sweeper: Final = chores.Chore(self.sweep)
 
-    def _cut(self, value: Any) -> tuple[bytes, Iterator[tuple[str, bytes]]]:
+    def _cut(self, value: str | bytes) -> tuple[bytes, Iterator[tuple[str, bytes]]]:
         """Returns a new reference, and each part with its key. Raises TooLarge."""
-        data = cbor2.dumps(value)
+        data = b"t" + value.encode() if isinstance(value, str) else b"b" + value
         if len(data) > BYTES_MAX:
             raise TooLarge(f"a value of {len(data):,} bytes; at most 64 MiB are stored")
         starts = range(0, len(data), PART_BYTES)
         reference = _MARK + f"{uuid4().hex}-{len(starts)}".encode()
         return reference, zip(_keys(reference), (data[at : at + PART_BYTES] for at in starts), strict=True)
 
-    def put_briefly(self, value: Any, ttl: float, *, timeout: float | None) -> bytes:
+    def put_briefly(self, value: str | bytes, ttl: float, *, timeout: float | None) -> bytes:
         """Stores a value that no owner keeps, and returns its reference."""
         reference, parts = self._cut(value)
         call_each(self._client, WINDOW, self._map.put, parts, ttl=_longer(ttl), timeout=timeout)
@@ -103,7 +101,7 @@ class Parts:
 
     @contextmanager
     def stored(
-        self, value: Any, owner: Owner, ttl: float | None, *, timeout: float | None
+        self, value: str | bytes, owner: Owner, ttl: float | None, *, timeout: float | None
     ) -> Iterator[bytes]:
         """Stores a value, and yields the reference, which the block may write to the owner. Raises TooLarge,
         and Unavailable if the parts were removed meanwhile."""
@@ -145,7 +143,10 @@ class Parts:
         """Returns the value, or None if it is gone."""
         keys = [(key,) for key in _keys(reference)]
         parts: list[Any] = call_each(self._client, WINDOW, self._map.get, keys, timeout=timeout)
-        return None if None in parts else cbor2.loads(b"".join(parts))
+        if None in parts:
+            return None
+        data = b"".join([parts[0][1:], *parts[1:]])
+        return data.decode() if parts[0].startswith(b"t") else data
 
     def renew(self, reference: object, ttl: float | None, *, timeout: float | None) -> None:
         """Sets the time to live, if it is a reference."""

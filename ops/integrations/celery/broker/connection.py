@@ -97,7 +97,7 @@ class Connection:
             yield
 
     def read_parts(self, reference: bytes) -> Any:
-        """Returns the value of a large message, or None if it is gone."""
+        """Returns what the parts of a large message hold, or None if they are gone."""
         with self.calling():
             return self.parts.read(reference, timeout=self.options.call_timeout)
 

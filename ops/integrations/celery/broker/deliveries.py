@@ -13,7 +13,7 @@ from kombu.message import Message
 
 from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.delayed import note_if_revoked
-from quorate.ops.integrations.celery.broker.envelopes import reference_in, unseal
+from quorate.ops.integrations.celery.broker.envelopes import reference_in, restored, unseal
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.local_queues import LocalDelivery, LocalQueue
 from quorate.ops.integrations.celery.broker.shared_queues import Prefetcher, SharedDelivery
@@ -129,7 +129,7 @@ class Deliveries:
         value = held[0].value
         if reference := reference_in(value):
             try:
-                value = self._read_parts(reference)
+                value = restored(value, self._read_parts(reference))
             except BaseException:
                 self.finish(tag, ABANDON)
                 raise

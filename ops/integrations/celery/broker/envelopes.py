@@ -56,6 +56,10 @@ class Envelope:
         """Whether the value needs parts."""
         return self.size > VALUE_BYTES_MAX
 
+    def joined(self) -> bytes:
+        """Returns what the parts hold: the head, a zero byte, which JSON never has, and the body."""
+        return b"\0".join((self.value["head"].encode(), self.value["body"]))
+
     def stub(self, reference: bytes) -> dict[str, Any]:
         """Returns what stands for the value in parts. Its head has what listings need."""
         brief = {name: self.headers[name] for name in ("id", "task", "eta") if name in self.headers}
@@ -109,6 +113,14 @@ def reference_in(value: Any) -> bytes | None:
     """Returns the reference to the parts of a stub; None for other values."""
     reference = value.get("parts") if isinstance(value, dict) else None
     return reference if is_reference(reference) else None
+
+
+def restored(stub: Any, joined: bytes | None) -> dict[str, Any] | None:
+    """Returns the value for a stub and what its parts hold; None if they are gone."""
+    if joined is None:
+        return None
+    head, _, body = joined.partition(b"\0")
+    return {"key": stub["key"], "head": head.decode(), "body": body}
 
 
 def unseal(value: Any) -> dict[str, Any]:

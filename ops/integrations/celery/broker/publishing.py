@@ -10,7 +10,7 @@ from typing import Any, Final
 from amqp.exceptions import ChannelError
 
 from quorate.ops.integrations.celery.broker.delayed import Delayed, revoked_copy, revoked_ids
-from quorate.ops.integrations.celery.broker.envelopes import Envelope, reference_in, seal
+from quorate.ops.integrations.celery.broker.envelopes import Envelope, reference_in, restored, seal
 from quorate.ops.integrations.celery.broker.local_queues import log_entry
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.celery.broker.topology import Topology
@@ -70,7 +70,8 @@ class Publisher:
         if route.to_log:
             value = envelope.value
             if envelope.is_large:
-                value = envelope.stub(self._parts.put_briefly(value, LOCAL_SECONDS, timeout=timeout))
+                reference = self._parts.put_briefly(envelope.joined(), LOCAL_SECONDS, timeout=timeout)
+                value = envelope.stub(reference)
             self._topology.log(exchange).append(log_entry(envelope, value), timeout=timeout)
 
     def _withhold(self, queue: str, envelope: Envelope, queue_ttl: float | None) -> Submission:
@@ -84,7 +85,7 @@ class Publisher:
             return tasks.submit(envelope.value, **options, timeout=timeout)
         owner: Owner = {"queue": self._topology.name_of(queue)}
         ttl = options["ttl"] if self._options.attempts is None else None  # A dead letter does not expire.
-        with self._parts.stored(envelope.value, owner, ttl, timeout=timeout) as reference:
+        with self._parts.stored(envelope.joined(), owner, ttl, timeout=timeout) as reference:
             number = owner["task"] = tasks.submit(envelope.stub(reference), **options, timeout=timeout)
         return number
 
@@ -92,8 +93,9 @@ class Publisher:
         """Replaces each of these tasks that waits by a copy that any worker discards at once. So a worker
         stores its state and tells its chord, as for a task that it knows to be revoked."""
         for queue, task in self._delayed.find(ids, timeout):
-            reference = reference_in(task.value)
-            value = task.value if reference is None else self._parts.read(reference, timeout=timeout)
+            value = task.value
+            if reference := reference_in(value):
+                value = restored(value, self._parts.read(reference, timeout=timeout))
             if self._topology.work_queue(queue).remove(task.id, timeout=timeout):
                 self._parts.discard(reference, timeout=timeout)
                 if value is not None:
