@@ -139,6 +139,20 @@ def test_the_parts_of_a_large_message_last_until_it_is_acknowledged_or_purged(
     assert parts.size() == 0
 
 
+def test_a_consumer_that_cannot_read_the_parts_waits_on(
+    connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connection, body = connect(), bytes(1 << 20)
+    send(connection, body)
+
+    def fail_once(*_: Any, **__: Any) -> None:
+        monkeypatch.delattr(connection.connection.parts, "read")
+        raise TimeoutError
+
+    monkeypatch.setattr(connection.connection.parts, "read", fail_once)
+    assert Receiver(connection, no_ack=True).until(1) == [body]
+
+
 def test_a_large_broadcast_reaches_each_local_queue(connect: Connect) -> None:
     exchange, body = Exchange("news", "fanout"), Random(0).randbytes(1 << 20)
     receivers = [Receiver(connect(), Queue(name, exchange, exclusive=True)) for name in "xy"]

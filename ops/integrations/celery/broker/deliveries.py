@@ -11,7 +11,7 @@ from typing import Any, Final
 from amqp.exceptions import PreconditionFailed
 from kombu.message import Message
 
-from quorate.ops.integrations.celery.broker.calls import logger
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.delayed import note_if_revoked
 from quorate.ops.integrations.celery.broker.envelopes import reference_in, restored, unseal
 from quorate.ops.integrations.celery.broker.inbox import Inbox
@@ -61,7 +61,14 @@ class Consumer:
         return partial(self._deliver, tag)
 
     def _deliver(self, tag: int | None) -> bool:
-        message = self._deliveries.open(tag, no_ack=self.no_ack)
+        try:
+            message = self._deliveries.open(tag, no_ack=self.no_ack)
+        except BrokerUnavailable as error:
+            if isinstance(self.supply, LocalQueue):
+                raise
+            # Consumers wait through an outage. That of rpc:// results would not recover from an error.
+            logger.warning("a large message comes again after the outage: %s", error)
+            return False
         if message is not None:
             self._callback(message)
         return message is not None
