@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from functools import cache
 from typing import Any, Final
 
 from quorate.primitives.errors import (
@@ -102,10 +101,12 @@ class Outage:
             this_thread.check = outer
 
 
-@cache
+_outages: Final[dict[Client, Outage]] = {}
+
+
 def outage_of(client: Client, name: str) -> Outage:
-    """Returns the process's :class:`Outage`. ``name`` is a primitive that the tool may read."""
-    return Outage(client, name)
+    """Returns the client's :class:`Outage`. ``name`` is a primitive that the client may read."""
+    return _outages.get(client) or _outages.setdefault(client, Outage(client, name))
 
 
 def is_in_task() -> bool:

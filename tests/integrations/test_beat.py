@@ -310,6 +310,7 @@ def test_bad_entries_are_reported_and_do_not_stop_the_others(
     [
         ({}, "give one of them"),
         ({"every": 0}, "every is 0; give a number of seconds above 0"),
+        ({"every": 3e11}, "give at most"),
         ({"cron": "0 4 * *"}, "cron is '0 4 * *'"),
         ({"cron": "0 4 * * *", "timezone": "Mars"}, "timezone is 'Mars'; give a name like"),
         ({"every": 1, "timezone": "UTC"}, "leave it out"),

@@ -28,6 +28,8 @@ SENDER: Final = "sender"
 LAST: Final = "last/"
 SENDING: Final = "sending/"
 MISSED: Final = "missed/"
+EVERY_MAX: Final = 5000 * 365 * 86_400
+"""Python's dates end with the year 9999."""
 MAX_NAME_BYTES: Final = 1000
 """What a key leaves for the name of an entry."""
 
@@ -54,7 +56,9 @@ class Periodic:
         if self.cron is None:
             if self.timezone is not None:
                 raise ValueError(f"timezone {self.timezone!r} has no effect on every; leave it out")
-            return schedules.schedule(timedelta(seconds=check_seconds("every", self.every)), app=app)
+            if (seconds := check_seconds("every", self.every)) > EVERY_MAX:
+                raise ValueError(f"every is {self.every!r}; give at most {EVERY_MAX} seconds, or 5,000 years")
+            return schedules.schedule(timedelta(seconds=seconds), app=app)
         try:
             minute, hour, day, month, weekday = self.cron.split()
             table = schedules.crontab(minute, hour, weekday, day, month, app=app)

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Mapping
+from functools import partial
+from itertools import compress
 from typing import Any, Final
 
 from kombu import serialization
@@ -26,6 +28,8 @@ from quorate.router.blocking.handles import Client
 
 SECONDS_MIN: Final = 1.0
 """A task that is due sooner is not noted."""
+WINDOW: Final = 200
+"""Calls that are under way at a time."""
 _REVOKED: Final = "quorate_revoked"
 """A header."""
 
@@ -62,19 +66,21 @@ class Delayed:
                 if self._map.replace(key, queues, revision=former.revision, ttl=ttl, timeout=timeout):
                     return
 
-    def find(self, ids: list[Any], timeout: float) -> Iterator[tuple[str, Any]]:
-        """Yields the queue and the ``TaskInfo`` of each message of these tasks. Then forgets them."""
+    def remove(self, ids: list[Any], timeout: float) -> Iterator[tuple[str, list[Any]]]:
+        """Removes the messages of these tasks. Yields each queue with the values that it has lost."""
         wanted = set(map(str, ids))
         try:
             found: dict[Any, Any] = self._map.get_many(map(_key, wanted), timeout=timeout)
         except PermissionDenied:
             return
+        each: Any = partial(call_each, self._client, WINDOW, timeout=timeout)
         for queue in {queue for numbers in found.values() for queue in numbers}:
             tasks = self._topology.work_queue(queue)
             numbers = [one[queue] for one in found.values() if queue in one]
-            candidates = (tasks.get(number, timeout=timeout) for number in numbers)
-            searched = tasks.tasks(timeout=timeout) if None in numbers else candidates
-            yield from [(queue, task) for task in searched if task and _is_among(task.value, wanted)]
+            searched = tasks.tasks(timeout=timeout) if None in numbers else each(tasks.get, zip(numbers))
+            own = [task for task in searched if task and _is_among(task.value, wanted)]
+            removed = each(tasks.remove, [(task.id,) for task in own])
+            yield queue, [task.value for task in compress(own, removed)]
         self._forget(list(found), timeout)
 
     def forget_queue(self, queue: str, timeout: float) -> None:
@@ -88,7 +94,7 @@ class Delayed:
             self._forget([*own - {_key(headers_of(task.value).get("id")) for task in tasks}], timeout)
 
     def _forget(self, ids: list[Any], timeout: float) -> None:
-        call_each(self._client, 1000, self._map.remove, zip(ids), timeout=timeout)
+        call_each(self._client, WINDOW, self._map.remove, zip(ids), timeout=timeout)
 
 
 def _is_among(value: Any, ids: set[str]) -> bool:

@@ -92,11 +92,14 @@ class Publisher:
     def _revoke(self, ids: list[Any], timeout: float) -> None:
         """Replaces each of these tasks that waits by a copy that any worker discards at once. So a worker
         stores its state and tells its chord, as for a task that it knows to be revoked."""
-        for queue, task in self._delayed.find(ids, timeout):
-            value = task.value
-            if reference := reference_in(value):
-                value = restored(value, self._parts.read(reference, timeout=timeout))
-            if self._topology.work_queue(queue).remove(task.id, timeout=timeout):
-                self._parts.discard(reference, timeout=timeout)
-                if value is not None:
-                    self._submit(queue, revoked_copy(value), None, timeout)
+        for queue, values in self._delayed.remove(ids, timeout):
+            small = []
+            for value in values:
+                if reference := reference_in(value):
+                    value = restored(value, self._parts.read(reference, timeout=timeout))
+                    self._parts.discard(reference, timeout=timeout)
+                if value is not None and (copy := revoked_copy(value)).is_large:
+                    self._submit(queue, copy, None, timeout)
+                elif value is not None:
+                    small.append(copy.value)
+            self._topology.work_queue(queue).submit_many(small, timeout=timeout)
