@@ -415,6 +415,20 @@ def test_a_queue_whose_consumer_has_gone_collects_nothing(
     assert quorate_client.work_queue("celery/queue/gone").size() == 0
 
 
+def test_the_queue_of_a_worker_that_has_gone_stays_only_while_it_has_messages(
+    connect: Connect, quorate_client: quorate.blocking.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("quorate.ops.integrations.celery.broker.channel.DIRECT_SECONDS", 0.001)
+    monkeypatch.setattr("quorate.ops.integrations.chores.PAUSE_S", 0.01)
+    full, empty = Queue("a@host.dq2"), Queue("b@host.dq2")
+    leaving, topology = connect(name="leaving"), quorate_client.sorted_map("celery/topology")
+    send(leaving, "waits", queue=full)
+    empty(leaving.default_channel).declare()
+    leaving.close()
+    wait_until(lambda: not topology.count(prefix=f"temporary/{empty.name}"))
+    assert (topology.count(prefix="queue/"), rest(connect(), full)) == (1, ["waits"])
+
+
 @pytest.mark.parametrize("durable", [False, True], ids=["before Celery 5.7", "since"])
 def test_a_queue_of_replies_lasts_as_long_as_its_process_and_not_a_day_longer(
     connect: Connect, quorate_client: quorate.blocking.Client, monkeypatch: pytest.MonkeyPatch, durable: bool

@@ -25,6 +25,8 @@ T = TypeVar("T")
 AUTO_DELETE_SECONDS: Final = 60.0
 """A shared queue with ``auto_delete`` outlives its consumers at least this long, so that they can connect
 again."""
+DIRECT_SECONDS: Final = 300.0
+"""How long a worker's own queue stays while it is empty and unused."""
 _ARGUMENTS: Final = frozenset({"x-expires", "x-max-priority", "x-message-ttl", "x-queue-type"})
 """Arguments that shared queues honor or do not need: every one is replicated and has priorities."""
 
@@ -150,6 +152,9 @@ class Channel(StdChannel):
                 if expires is not None:
                     connection.watch_session()
                     connection.topology.make_temporary(queue, expires)
+                elif not auto_delete and queue.endswith(".dq2"):  # Celery's worker_direct, named for a host
+                    connection.watch_session()
+                    connection.topology.make_temporary(queue, DIRECT_SECONDS, if_empty=True)
         return queue_declare_ok_t(queue, *self._counts(queue))
 
     def _counts(self, queue: str) -> tuple[int, int]:

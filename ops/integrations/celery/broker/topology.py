@@ -6,7 +6,7 @@
 | ``exchange/EXCHANGE/log`` | True once a local queue was bound: the exchange's log then gets each message |
 | ``exchange/EXCHANGE/binding/KEY/QUEUE`` | the time to live of the shared queue's messages |
 | ``queue/QUEUE`` | for each shared queue: the same, and whether the queue is temporary |
-| ``temporary/QUEUE`` | how long it may be unused, since when it is, and whether it gets messages then |
+| ``temporary/QUEUE`` | how long it may be unused, since when it is, and the rules of ``make_temporary`` |
 | ``user/QUEUE/ID`` | whether the queue is local. It lives as long as the session of the queue's user |
 
 A publisher reads an exchange's bindings for each message, so it never misses a binding that exists.
@@ -89,7 +89,7 @@ class Topology:
         """Of the same queues."""
         self._uses: Final[dict[str, tuple[str, bool]]] = {}
         """By queue: the key and the value of this connection's entry as a user."""
-        self._lives: Final[dict[str, tuple[float, bool]]] = {}
+        self._lives: Final[dict[str, tuple[float, dict[str, bool]]]] = {}
         """By queue: the arguments of :meth:`make_temporary`."""
 
     def work_queue(self, queue: str) -> WorkQueue:
@@ -286,17 +286,18 @@ class Topology:
         for queue, use in list(self._uses.items()):
             persist(self._client, partial(renewed, queue, use), self._map.put, *use, session=True)
 
-    def make_temporary(self, queue: str, grace: float, *, needs_user: bool = False) -> None:
+    def make_temporary(self, queue: str, grace: float, **rules: bool) -> None:
         """Uses a shared queue, and has it removed once it has had no user for ``grace`` seconds. With
-        ``needs_user``, exchanges pass it by meanwhile. Also removes other queues whose time is over."""
-        if self._lives.get(queue) != (grace, needs_user):
+        ``needs_user``, exchanges pass it by meanwhile. With ``if_empty``, it stays while it has messages.
+        Also removes other queues whose time is over."""
+        if self._lives.get(queue) != (grace, rules):
             self.use(queue, is_local=False)
-            self._start_life(queue, grace, needs_user=needs_user)
-            self._lives[queue] = grace, needs_user
+            self._start_life(queue, grace, **rules)
+            self._lives[queue] = grace, rules
             self._sweep()
 
-    def _start_life(self, queue: str, grace: float, *, needs_user: bool = False) -> None:
-        life: Any = {"grace": grace, "unused": None, "needs_user": needs_user}
+    def _start_life(self, queue: str, grace: float, **rules: bool) -> None:
+        life: Any = {"grace": grace, "unused": None, **rules}
         self._map.put(_path("temporary", queue), life, timeout=self._timeout)
 
     def _sweep(self) -> None:
@@ -312,11 +313,18 @@ class Topology:
                 self._replace(key, life, {**life, "unused": now})
             elif now - since > life["grace"]:
                 settings = self._settings(queue)
-                if settings is not None and not settings["temporary"]:  # A later declaration made it stay.
+                if life.get("if_empty"):  # Its settings say that it stays, for the sweeps of former releases.
+                    if self._is_empty(queue) and self._replace(key, life, life):
+                        self.delete_queue(queue)
+                elif settings is not None and not settings["temporary"]:  # A later declaration made it stay.
                     self._remove("temporary", queue)
                 elif self._replace(key, life, life):
                     logger.info("removing the queue %r, which was unused for %.0f s", queue, now - since)
                     self.delete_queue(queue)
+
+    def _is_empty(self, queue: str) -> bool:
+        stats = self.work_queue(queue).stats(timeout=self._timeout)
+        return not (stats.ready or stats.delayed or stats.assigned or stats.dead or stats.waiting)
 
     def _replace(self, key: str, old: Any, new: Any) -> bool:
         """Returns False if a new user of the queue has written the entry since it was read."""
