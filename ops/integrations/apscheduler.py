@@ -19,10 +19,13 @@ import heapq
 import pickle
 import threading
 import time
+from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from functools import wraps
+from typing import Any, Final, TypeVar
 from uuid import uuid4
 
 from apscheduler.job import Job
@@ -37,6 +40,8 @@ from quorate.primitives.errors import QuorateError, TooLarge
 from quorate.primitives.limits import VALUE_BYTES_MAX
 from quorate.primitives.map import Entry
 from quorate.primitives.watch import Event
+
+T = TypeVar("T")
 
 FINISHED_S: Final = 3600.0
 """For how long the map remembers the last run of a job that has finished."""
@@ -92,6 +97,21 @@ class _Unloadable:
     retry_at: datetime
 
 
+def _timed(method: Callable[..., T]) -> Callable[..., T]:
+    """Notes how long a program's call waits. It holds a lock meanwhile that the scheduler's loop needs."""
+
+    @wraps(method)
+    def call(store: JobStore, /, *arguments: Any, **options: Any) -> T:
+        began = time.time()
+        try:
+            return method(store, *arguments, **options)
+        finally:
+            if (ended := time.time()) - began > CLAIM_WAIT_S:
+                store._slow_calls.append((began, ended))
+
+    return call
+
+
 class JobStore(BaseJobStore):
     """Keeps jobs in a cluster: ``scheduler.add_jobstore("quorate", url="quorate://n1:7400,n2:7400/shop")``.
 
@@ -125,17 +145,21 @@ class JobStore(BaseJobStore):
         self._heap: list[tuple[datetime, str]] = []
         """The items of ``_due_at``, and outdated ones."""
         self._claims: Final[dict[str, _Claim]] = {}
+        self._slow_calls: Final[deque[tuple[float, float]]] = deque(maxlen=100)
+        """When the last of them began and ended."""
         self._repeated: Final[dict[str, float]] = {}
         """The ``waits_since`` of claims that took no effect, and are made again."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
 
     # --- Calls of programs ----------------------------------------------------------------------------
 
+    @_timed
     def lookup_job(self, job_id: str) -> Any:
         """Returns the job, or None. Raises the error if this program cannot load it."""
         entry = self._entry(job_id)
         return None if entry is None else self._load(Job, entry.value)
 
+    @_timed
     def get_all_jobs(self) -> list[Any]:
         """Returns the jobs that this program can load, by their next runs. Paused jobs come last."""
         found = self._jobs.items(timeout=self._timeout)
@@ -148,6 +172,7 @@ class JobStore(BaseJobStore):
                 self._leave(str(job_id), record, error)
         return sorted(jobs, key=lambda job: (_utc(job.next_run_time) or _NEVER, job.id))
 
+    @_timed
     def add_job(self, job: Any) -> None:
         """Adds a job. Raises ConflictingIdError if the id is taken."""
         while not self._jobs.put_if_absent(job.id, self._record(job), timeout=self._timeout):
@@ -157,6 +182,7 @@ class JobStore(BaseJobStore):
             if entry is not None and self._replace(job, entry):
                 return
 
+    @_timed
     def update_job(self, job: Any) -> None:
         """Replaces a job. Runs up to the last one that a scheduler has claimed are not run again."""
         if isinstance(job, _ClaimedJob):
@@ -167,6 +193,7 @@ class JobStore(BaseJobStore):
                 return
         raise JobLookupError(job.id)
 
+    @_timed
     def remove_job(self, job_id: str) -> None:
         """Removes a job. Raises JobLookupError if there is none."""
         claim = self._claims.get(job_id)
@@ -178,6 +205,7 @@ class JobStore(BaseJobStore):
                 return
         raise JobLookupError(job_id)
 
+    @_timed
     def remove_all_jobs(self) -> None:
         """Removes all jobs, also those that this program cannot load."""
         self._jobs.clear(timeout=self._timeout)
@@ -337,10 +365,12 @@ class JobStore(BaseJobStore):
         return _Claim(job, stored, after, call, waits_since or time.time() - self._delay_of(job))
 
     def _delay_of(self, job: _ClaimedJob) -> float:
-        """For how long a job was due while its entry was on its way to this scheduler."""
+        """For how long a job was due while its entry was on its way, or slow calls held the loop up."""
         record: Any = self._mirror.entries[job.id].value
-        since = max(job.run_times[0].timestamp(), record.get("written", 0), self._mirror.began_at)
-        return float(max(0.0, self._mirror.arrivals[job.id] - since))
+        due = job.run_times[0].timestamp()
+        on_its_way = self._mirror.arrivals[job.id] - max(due, record.get("written", 0), self._mirror.began_at)
+        held_up = sum(max(0.0, ended - max(due, began)) for began, ended in list(self._slow_calls))
+        return float(max(on_its_way, held_up))
 
     def _settle(self, job_id: str, claim: _Claim, now: datetime) -> None:
         """Takes the answer to a claim, if there is one. Drops the claim if it is lost."""

@@ -52,6 +52,10 @@ def make_app(settings: dict[str, Any]) -> Any:
         wait_until(lambda: "send" in Path(settings["ledger"]).read_text())
         return echo.delay(1).id
 
+    @app.task(name="note", shared=False)
+    def note_task(text: str) -> None:
+        note(text)
+
     @app.task(name="kill_worker", shared=False)
     def kill_worker() -> None:
         os.killpg(0, signal.SIGKILL)
@@ -108,7 +112,7 @@ class Quorate(System):
         self.client = stack.enter_context(shared_client(url, {}))
         stack.callback(self.bring_back)
 
-    def shorten_sessions(self, seconds: float) -> None:
+    def set_session_timeout(self, seconds: float) -> None:
         self.settings["broker_transport_options"] = options = {"session_timeout": seconds}
         self.stack.enter_context(shared_client(self.url, options))
 
@@ -132,7 +136,7 @@ class Redis(System):
         self.bring_back()
         stack.callback(self.take_down)
 
-    def shorten_sessions(self, seconds: float) -> None:
+    def set_session_timeout(self, seconds: float) -> None:
         """Redis has none."""
 
     def take_down(self) -> None:

@@ -202,7 +202,7 @@ def test_a_run_is_executed_once_if_the_answer_to_its_claim_is_lost(shop: Shop, t
     assert shop.runs == [("job", PAST)]
 
 
-@pytest.mark.parametrize("slow", ["put_if_absent", "replace"], ids=["adding", "claiming"])
+@pytest.mark.parametrize("slow", ["put_if_absent", "replace", "entry"], ids=["adding", "claiming", "reading"])
 def test_time_spent_waiting_for_the_cluster_is_no_misfire(
     shop: Shop, monkeypatch: pytest.MonkeyPatch, slow: str
 ) -> None:
@@ -225,6 +225,8 @@ def test_time_spent_waiting_for_the_cluster_is_no_misfire(
     add(id="late", run_date=due - timedelta(hours=1))
     monkeypatch.setattr(quorate.Map, slow, call)
     add(id="on time", run_date=due)
+    wait_until(lambda: "on time" in store(scheduler)._mirror._inbox._events)
+    scheduler.get_job("on time")
     shop.catch_up(scheduler)
     assert shop.runs == [("on time", due)]
 

@@ -147,6 +147,8 @@ def test_a_consumer_that_cannot_read_the_parts_waits_on(
 
     def fail_once(*_: Any, **__: Any) -> None:
         monkeypatch.delattr(connection.connection.parts, "read")
+        connection.connection.cluster.session.lose()
+        connection.connection._check_messages()
         raise TimeoutError
 
     monkeypatch.setattr(connection.connection.parts, "read", fail_once)

@@ -29,7 +29,8 @@ app.conf.update(beat_quorate_options={"session_timeout": 2}, result_expires=None
 def note(**_):
     from django_celery_beat.models import PeriodicTask
     with open("sent", "a") as sent:
-        print(os.getpid(), PeriodicTask.objects.get().total_run_count, file=sent)
+        task = PeriodicTask.objects.get()
+        print(os.getpid(), task.total_run_count, round(task.last_run_at.timestamp() * 1000), file=sent)
 """
 SCHEDULE = """
 import django; django.setup()
@@ -74,3 +75,4 @@ def test_one_of_several_beats_sends_and_no_run_is_sent_twice(
             getattr(sender, end)()
             sender.wait(GUARD_S)
     assert all(before[1] < after[1] for before, after in pairwise(sent()))
+    assert all(after[2] - before[2] >= 199 for before, after in pairwise(sent())), "each was due"

@@ -117,7 +117,7 @@ def test_thousands_of_entries_are_set_and_deleted(system: Any) -> None:
 @pytest.mark.parametrize("is_late", [False, True], ids=["early", "late"])
 @pytest.mark.parametrize("pool", ["solo", "threads"])
 def test_a_task_that_holds_the_gil_does_not_repeat(system: Any, pool: str, is_late: bool) -> None:
-    system.shorten_sessions(2)
+    system.set_session_timeout(2)
     app = system.app(task_acks_late=is_late)
     system.worker("-P", pool, *ALONE)
     app.tasks["hold_the_gil"].delay(4).get(GUARD_S)
@@ -194,6 +194,18 @@ def test_the_first_task_that_a_process_sends_outlasts_an_outage(system: Any) -> 
     wait_until(lambda: "Connection to broker lost" in worker.log.read_text())
     system.bring_back()
     assert app.AsyncResult(sending.get(GUARD_S)).get(GUARD_S) == 1
+
+
+@only_quorate
+def test_a_task_with_a_time_limit_begins_although_its_acknowledgement_hangs(system: Any) -> None:
+    system.set_session_timeout(600)
+    app = system.app(task_ignore_result=True)
+    worker = system.worker("-c1", "--without-heartbeat", *ALONE)
+    app.tasks["hold_the_gil"].delay(2)
+    limited = app.tasks["note"].apply_async(["limited"], time_limit=8)
+    wait_until(lambda: f"{limited.id}] received" in worker.log.read_text())
+    system.take_down()
+    wait_until(lambda: "limited" in system.ledger.read_text())
 
 
 @only_quorate

@@ -30,6 +30,7 @@ class DatabaseScheduler(schedulers.DatabaseScheduler):
         self._timetable: Final = Timetable(app)
         self._asking: Future[Grant] | None = None
         self._grant: Grant | None = None
+        self._sent: Final[dict[Any, Any]] = {}
         super().__init__(app, *args, **kwargs)
 
     def tick(self, *args: Any, **kwargs: Any) -> Any:
@@ -56,8 +57,9 @@ class DatabaseScheduler(schedulers.DatabaseScheduler):
 
     def is_due(self, entry: Any) -> Any:
         """Counts a run that is due. It stays due while the cluster or the database does not answer."""
-        state, model = super().is_due(entry), entry.model
-        if not state[0]:
+        model = entry.model
+        entry.last_run_at = model.last_run_at  # The entries before and after a run share their model.
+        if not (state := super().is_due(entry))[0]:
             return state
         unchanged = self.Model.objects.filter(pk=model.pk, total_run_count=model.total_run_count)
         try:
@@ -70,8 +72,20 @@ class DatabaseScheduler(schedulers.DatabaseScheduler):
         return schedstate(is_due=False, next=TICK_S)
 
     def reserve(self, entry: Any) -> Any:
-        """Returns the entry after its run. The database has that, and a later save could undo the next."""
+        """Returns the entry after its run."""
+        self._sent[entry.model.pk] = entry.model
         return next(entry)
+
+    def sync(self) -> None:
+        """Counts the latest runs again if a program has saved a row that it read before them."""
+        try:
+            for key, model in list(self._sent.items()):
+                behind = self.Model.objects.filter(pk=key, total_run_count__lt=model.total_run_count)
+                behind.update(last_run_at=model.last_run_at, total_run_count=model.total_run_count)
+                del self._sent[key]
+        except DatabaseError as error:
+            logger.warning("beat: checks the last runs later: %r", error)
+        super().sync()
 
     def close(self) -> None:
         """Hands over to the next beat."""

@@ -204,4 +204,5 @@ class Deliveries:
     def count_lost(self) -> int:
         """Returns how many unacknowledged messages other consumers may have by now."""
         with self._inbox.changed:
-            return sum(delivery.is_lost for delivery, _ in self._unacknowledged.values())
+            held = self._unacknowledged.values()  # With ``no_ack``, only while its parts are read.
+            return sum(delivery.is_lost for delivery, consumer in held if not (consumer and consumer.no_ack))

@@ -27,6 +27,7 @@ from quorate.ops.integrations.celery.broker.channel import Channel
 WAIT_SECONDS: Final = 10.0
 """After this time a task begins without the answer. It may be acknowledged, and must not be lost."""
 _PAUSE_SECONDS: Final = 0.0003
+_POOL_LIMITS: Final = ("timeout", "soft_timeout")
 _SLOTS: Final = 1 << 16
 _FIELD: Final = "quorate_acknowledgement"
 
@@ -46,13 +47,20 @@ def prepare(driver: str) -> None:
     signals.task_prerun.connect(_await_answer)
 
 
-def _on_received(request: Any, **_: Any) -> None:
+def _patience(request: Any, pool: Any) -> float:
+    """The wait counts for the task's time limits, so it takes at most a tenth of them."""
+    task, options = request.task, pool.options
+    limits = (*request.time_limits, task.time_limit, task.soft_time_limit, *map(options.get, _POOL_LIMITS))
+    return min([WAIT_SECONDS, *(limit / 10 for limit in limits if limit)])
+
+
+def _on_received(sender: Any, request: Any, **_: Any) -> None:
     channel = request.message.channel
     if isinstance(channel, Channel):
         channel.takes_late_acknowledgements = True
         if not request.task.acks_late:
             serial = next(_serials)
-            request.delivery_info[_FIELD] = _process, serial
+            request.delivery_info[_FIELD] = _process, serial, _patience(request, sender.pool)
             request.on_accepted = partial(_on_accepted, ref(request), serial)  # A cycle would keep its body.
 
 
@@ -72,11 +80,11 @@ def _note_answer(serial: int) -> None:
 
 
 def _await_answer(task: Any, **_: Any) -> None:
-    process, serial = (task.request.delivery_info or {}).pop(_FIELD, (0, 0))
+    process, serial, patience = (task.request.delivery_info or {}).pop(_FIELD, (0, 0, 0))
     began = time.monotonic()
     while process == _process and _answered[serial % _SLOTS] < serial:
         waited = time.monotonic() - began
-        if waited > WAIT_SECONDS:
+        if waited > patience:
             logger.warning("the task %s begins before it is acknowledged, and may run twice", task.request.id)
             return
         time.sleep(max(_PAUSE_SECONDS, waited / 10))
