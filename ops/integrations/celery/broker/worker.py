@@ -51,7 +51,7 @@ def _patience(request: Any, pool: Any) -> float:
     """The wait counts for the task's time limits, so it takes at most a tenth of them."""
     task, options = request.task, pool.options
     limits = (*request.time_limits, task.time_limit, task.soft_time_limit, *map(options.get, _POOL_LIMITS))
-    return min([WAIT_SECONDS, *(limit / 10 for limit in limits if limit)])
+    return min([WAIT_SECONDS, *(float(limit) / 10 for limit in limits if limit)])
 
 
 def _on_received(sender: Any, request: Any, **_: Any) -> None:
