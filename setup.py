@@ -54,7 +54,7 @@ TYPE_CHECKS = [
     # half as long.
     "--no-site-packages", "--ignore-missing-imports", "--follow-imports=silent", "--no-warn-return-any",
     "--no-warn-unused-ignores", "--allow-subclassing-any", "--allow-untyped-decorators",
-]  # fmt: skip
+]
 PARTS = 16
 """The C files of the modules are compiled in so many parts: each part reads 7,000 lines of declarations."""
 ONCE = re.compile(
@@ -67,7 +67,7 @@ DIRECT_CALLS = ["-fvisibility=hidden", "-fno-plt"]
 LAYOUT = [
     "-freorder-blocks-and-partition", "-freorder-blocks-algorithm=stc", "-freorder-functions",
     "-finline-small-functions", "-foptimize-sibling-calls",
-]  # fmt: skip
+]
 """The part of gcc's -O2 that pays here: it keeps the code that runs together, apart from what handles errors.
 The core is much larger than a processor's caches."""
 FAILING = ("CPy_AddTraceback", "CPy_AttributeError", "CPy_TypeError", "CPy_TypeErrorTraceback")
@@ -206,7 +206,7 @@ def main() -> None:
     extensions = mypycify(
         [*TYPE_CHECKS, *compiled_modules()], group_name=GROUP, multi_file=True,
         opt_level="1", debug_level="0",
-    )  # fmt: skip
+    )
     setup(packages=packages(), ext_modules=extensions, cmdclass={"build_ext": BuildCore})
 
 

@@ -175,7 +175,7 @@ def members(kind: type) -> tuple[Member, ...]:
     return tuple(
         found for found in everything(kind)
         if found.text and not found.name.startswith("_") and not is_private(found.text)
-    )  # fmt: skip
+    )
 
 
 def everything(kind: type) -> Iterator[Member]:
@@ -184,7 +184,7 @@ def everything(kind: type) -> Iterator[Member]:
         parameter.__name__: argument.__name__
         for base in getattr(kind, "__orig_bases__", ()) if (origin := get_origin(base)) is not None
         for parameter, argument in zip(getattr(origin, "__parameters__", ()), get_args(base), strict=False)
-    }  # fmt: skip
+    }
     for base in kind.__mro__:
         if base.__module__.startswith("quorate."):
             for declaration, text in fields(base):
@@ -301,7 +301,7 @@ class Page:
                 f"| `{name}` | {getattr(quorate, name).retry} | {row(getattr(quorate, name).__doc__)} |"
                 for name in names
             ),
-        )  # fmt: skip
+        )
         self._contents.append("| [Errors](#errors) | each error, and whether the call may be repeated |")
 
     def _linked(self, prefix: str, text: str) -> str:
@@ -342,7 +342,7 @@ def blocking_names() -> list[str]:
     return functions + [
         name for name in classes
         if {member.name for member in members(things[name])} - known_members(things[name])
-    ]  # fmt: skip
+    ]
 
 
 def slug(title: str) -> str:

@@ -51,7 +51,7 @@ async def as_member(directory: Path, own: str, others: list[str]) -> None:
     config = quorate.ReplicaConfig(
         name=node_name(own), data=directory / node_name(own), listen=f"{host}:{int(port) + CLIENT_PORTS}",
         cluster={node_name(address): address for address in (own, *others)}, groups=1,
-    )  # fmt: skip
+    )
     async with quorate.Replica(config) as replica, replica.client(session_timeout=SESSION_S) as client:
         await replica.ready()
         print(f"{own}: the cluster serves", flush=True)

@@ -43,7 +43,7 @@ async def each(
     columns = (
         TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(),
         TextColumn("{task.fields[rate]}"), TimeElapsedColumn(),
-    )  # fmt: skip
+    )
     console = Console(stderr=True)
     started = trio.current_time()
     done = 0

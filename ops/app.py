@@ -23,7 +23,7 @@ _HELP: Final = ("--help", "-h")
 GLOBAL_OPTIONS: Final = (
     "-w", "--write", "--url", "--context", "--tls-ca", "--tls-cert", "--tls-key", "--token-file", "--timeout",
     "--wait", "--together", "--read", "--log-level",
-)  # fmt: skip
+)
 """Options that several commands have, and that may stand before the subcommand. All take a value."""
 
 _NOTES: Final = (
@@ -136,7 +136,7 @@ def build() -> Program:
     program = Program("quorate", help=about, notes=_NOTES)
     types = {
         found.commands: (f".{found.commands.replace('-', '_')}:app", found.summary) for found in TYPES
-    }  # fmt: skip
+    }
     sections = {"Data": types | _DATA, "Cluster": _CLUSTER, "Security": _SECURITY, "Tools": _TOOLS}
     for section, commands in sections.items():
         for name, (path, text) in commands.items():

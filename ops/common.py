@@ -180,7 +180,7 @@ async def connected(common: Common, *, tells: bool = True, **options: Any) -> As
         connection = attach(
             where.addresses, namespace=where.namespace, tell=_tell if tells else None,
             tracing=tracing, **common.identity(), **options,
-        )  # fmt: skip
+        )
     except (ImportError, ValueError) as error:
         raise UsageError(str(error)) from None
     try:
@@ -321,7 +321,7 @@ async def waiting(common: Common) -> AsyncIterator[Client]:
 async def cancel_when_ended(
     scope: trio.CancelScope, ended: list[int], *signals: signal.Signals,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
-) -> None:  # fmt: skip
+) -> None:
     """Cancels ``scope`` at a signal in ``ENDING`` or ``signals``, and appends its number to ``ended``."""
     with received(*ENDING, *signals) as coming:
         task_status.started()

@@ -27,7 +27,7 @@ _ALIKE: Final = (
     ("dev", "start", "up", "cluster"),
     ("serve", "server", "node", "daemon"),
     ("status", "health", "ping", "endpoint", "nodes", "members"),
-)  # fmt: skip
+)
 """Synonyms, including the names that other tools use. Earlier ones in a line are suggested first."""
 _GROUPS: Final = tuple(found.commands for found in TYPES)
 """The groups of commands for the types of primitives."""

@@ -66,7 +66,7 @@ class Parameter:
         metavar: str | None = None, value: str | None = None, group: Group | None = None,
         show_default: Callable[[Any], str] | bool | None = None, repeats: bool | None = None,
         offers: str | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.name: Final = name
         self.read: Final = read
         self.metavar: Final = metavar
@@ -128,7 +128,7 @@ class Argument:
         self.metavar: Final[str] = (
             setting("metavar") or (not self.positional and (setting("value") or "|".join(self.choices)))
             or _METAVARS.get(hint) or declared.name.strip("_").upper().replace("_", "-")
-        )  # fmt: skip
+        )
 
     @property
     def usage(self) -> str:

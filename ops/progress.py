@@ -32,7 +32,7 @@ class Progress:
             columns = (
                 TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), *remaining,
                 TextColumn("{task.fields[more]}"),
-            )  # fmt: skip
+            )
             self._bar = Bar(*columns, console=self._console, transient=True)
             self._task = self._bar.add_task(what, total=total, more="")
 

@@ -11,7 +11,7 @@ import trio
 
 ENDING: Final = (
     signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGALRM, signal.SIGUSR1, signal.SIGUSR2,
-)  # fmt: skip
+)
 """Signals that end a program by default. INT is not among them, because Python handles it."""
 
 

@@ -46,7 +46,7 @@ class TextTable:
     def __init__(
         self, titles: Sequence[str], write: Callable[[str], object], *, header: bool = True,
         room: int | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._titles: Final = titles
         self._write: Final = write
         self._header: Final = header

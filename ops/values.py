@@ -118,7 +118,7 @@ def _parsed(text: str, source: str | None) -> Any:
         value = json.loads(
             text, parse_constant=_refuse_constant, parse_float=number, parse_int=number,
             object_pairs_hook=members,
-        )  # fmt: skip
+        )
     except json.JSONDecodeError as error:
         if source is not None and (source.endswith(".json") or _MEANT_AS_JSON.match(text)):
             reason = f"{error.msg[:1].lower()}{error.msg[1:]} in line {error.lineno}"

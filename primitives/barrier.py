@@ -100,7 +100,7 @@ class Barrier(Handle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, parties: int | None = None,
         read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         if parties is not None and not 1 <= check_int64(parties, "parties") <= WAITERS_MAX:
             raise ValueError(f"parties is 1 to {WAITERS_MAX}, not {parties}")
         config = None if parties is None else U64.pack(parties)

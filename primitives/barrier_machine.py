@@ -197,7 +197,7 @@ class BarrierMachine(Machine):
         },
         {QueryOp.STATE: Operation("STATE")},
         has_capacity=True, level=3,
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

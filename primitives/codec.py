@@ -50,7 +50,7 @@ ERROR_CHARS_MAX: Final = 200
 
 _KNOWN_TAGS: Final = (
     0, 1, 2, 3, 4, 5, 25, 28, 29, 30, 35, 36, 37, 52, 54, 100, 256, 258, 260, 261, 1004, 43000, 55799,
-)  # fmt: skip
+)
 """The tags that cbor2 decodes without calling ``tag_hook``. A test looks for new ones."""
 
 
@@ -156,7 +156,7 @@ def _decode(data: bytes, tags: dict[int, Any], depth: int) -> Any:
             item, mark = loads(
                 b"\x82" + data + _MARK_ITEM, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth,
                 allow_indefinite=False, allow_duplicate_keys=False,
-            )  # fmt: skip
+            )
             if mark == _MARK:
                 return item
         else:
@@ -164,7 +164,7 @@ def _decode(data: bytes, tags: dict[int, Any], depth: int) -> Any:
             item = CBORDecoder(
                 stream, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth - 1,
                 allow_indefinite=False, allow_duplicate_keys=False,
-            ).decode()  # fmt: skip
+            ).decode()
             if stream.tell() == len(data):
                 return item
     except (CBORDecodeError, ValueError, TypeError, OverflowError) as error:

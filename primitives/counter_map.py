@@ -85,7 +85,7 @@ class CounterMap(KeyedHandle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
         pinned: bool = False, read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         wanted = check_partitions(partitions, pinned)
         config = None if wanted is None else b""
         super().__init__(port, namespace, name, partitions=wanted, config=config, read=read)
@@ -112,7 +112,7 @@ class CounterMap(KeyedHandle):
         return {
             name: int(NUMBER.unpack(number)[0])
             for name, number in zip(names, numbers, strict=True) if number is not None
-        }  # fmt: skip
+        }
 
     async def set(self, key: Key, n: int) -> int:
         """Sets the number of ``key`` and returns the revision of the change."""
@@ -230,7 +230,7 @@ class CounterMap(KeyedHandle):
         return Walk(
             self._port, self._ref, QueryOp.PAGE, lambda key, row: (read_key(key), _row(key, row)[0]),
             values=True, read=read or self._read,
-        )  # fmt: skip
+        )
 
     def most_common(
         self, limit: int | None = None, *, read: ReadLevel | None = None
@@ -256,4 +256,4 @@ class CounterMap(KeyedHandle):
         return Merge(
             self._port, self._ref, QueryOp.RANKS, _ranked, descending=descending, read=read or self._read,
             most=limit,
-        )  # fmt: skip
+        )

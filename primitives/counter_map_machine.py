@@ -280,7 +280,7 @@ class CounterMapMachine(Machine):
         partitioned=True,
         level=3,
         once=(),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

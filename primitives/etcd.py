@@ -127,7 +127,7 @@ class Etcd(WatchedHandle):
     async def get(
         self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
         read: ReadLevel | None = None,
-    ) -> bytes | None:  # fmt: skip
+    ) -> bytes | None:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision."""
         entry = await self.entry(key, revision=revision, read=read)
@@ -200,7 +200,7 @@ class Etcd(WatchedHandle):
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[EtcdEntry]:  # fmt: skip
+    ) -> AsyncIterator[EtcdEntry]:
         """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
         ``prefix``, in order, with ``async for``. None is no bound. ``limit`` is the most entries to return.
         ``reverse`` begins with the last one.
@@ -215,7 +215,7 @@ class Etcd(WatchedHandle):
     async def size(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``."""
         asked = EtcdRange(*_bounds(start, end, prefix), _revision(revision), flags=EtcdFlag.COUNT_ONLY)
@@ -226,7 +226,7 @@ class Etcd(WatchedHandle):
     async def remove_range(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment.
         Returns how many there were. Without an argument it removes all entries."""
         result = await self.transact([], [EtcdDelete(*_bounds(start, end, prefix))])
@@ -306,7 +306,7 @@ class Etcd(WatchedHandle):
         self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on; see :class:`~quorate.primitives.watching.Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
@@ -320,7 +320,7 @@ class Etcd(WatchedHandle):
             key=None if key is None else _key(key), prefix=None if prefix is None else _bytes(prefix),
             previous=previous, progress=progress, buffer_bytes=buffer_bytes,
             stream=partial(EtcdChanges, self._port, after),
-        )  # fmt: skip
+        )
 
 
 def _bytes(text: str | bytes) -> bytes:

@@ -29,7 +29,7 @@ TOO_MANY_TEXT: Final = "etcdserver: too many requests"
 SET: Final = Operation(
     "ALARM", Number("member", INT_MIN, INT_MAX), Number("kind", NO_SPACE, CORRUPT), Boolean("raised"),
     space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES,
-)  # fmt: skip
+)
 _ROW: Final = b"alarms"
 """The row of ``META`` with all alarms, in the order in which they were raised. There is none without any."""
 _ALARM: Final = struct.Struct(">qB")

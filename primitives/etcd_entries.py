@@ -138,7 +138,7 @@ def _revisions_pass(asked: EtcdRange, mod: int, created: int) -> bool:
         asked.min_mod <= mod and asked.min_create <= created
         and (not asked.max_mod or mod <= asked.max_mod)
         and (not asked.max_create or created <= asked.max_create)
-    )  # fmt: skip
+    )
 
 
 def read_range(view: View, asked: EtcdRange, at: int, passing: Passing | None = None) -> bytes:

@@ -236,7 +236,7 @@ _QUERIES: Final[dict[int, Callable[[View, list[Any], bytes], Result]]] = {
     QueryOp.RANGE_KEPT: partial(_range, is_kept=True), QueryOp.COUNT_KEPT: partial(_count, is_kept=True),
     QueryOp.AT_KEPT: partial(_at, is_kept=True), QueryOp.READ_LARGE: _read_large,
     QueryOp.ALARMS: etcd_alarms.listed,
-}  # fmt: skip
+}
 
 
 class _Transact(Operation):
@@ -315,7 +315,7 @@ class EtcdMachine(Machine):
             ),
         },
         level=6,
-    )  # fmt: skip
+    )
 
     def remains(self, view: View) -> bytes:
         """Where a later key space of the same name begins: programs may still know the present revision."""

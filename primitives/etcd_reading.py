@@ -49,14 +49,14 @@ ATTEMPTS_MAX: Final = 5
 """How often a read of the present begins."""
 _KEPT: Final = {
     QueryOp.RANGE: QueryOp.RANGE_KEPT, QueryOp.COUNT: QueryOp.COUNT_KEPT, QueryOp.AT: QueryOp.AT_KEPT,
-}  # fmt: skip
+}
 _NOTHING: Final = EtcdPage((), 0, True, b"")
 
 
 async def ask(
     port: ClientPort, ref: Reference, op: int, args: list[Any], body: bytes = b"", *,
     read: ReadLevel | None = None,
-) -> Answer | None:  # fmt: skip
+) -> Answer | None:
     """Like ``ClientPort.query``, but raises Compacted for a revision that can no longer be read."""
     try:
         return await port.query(ref, op, args, body, read=read)
@@ -81,12 +81,12 @@ class Reading:
     that: see ``etcd_revisions``. Beyond that, the methods raise Compacted, and set :attr:`is_overtaken`."""
 
     __slots__ = ("_bytes", "_bytes_max", "_command", "_counts", "_held_s", "_is_compacted", "_query",
-                 "is_overtaken")  # fmt: skip
+                 "is_overtaken")
 
     def __init__(
         self, query: Query, command: Command | None = None, *, counts: Counts | None = None,
         bytes_max: int = 0,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``query`` is like :func:`ask`. With ``command``, a long read holds its revision. ``counts`` spares
         counting the same entries again. Beyond ``bytes_max`` of entries, unless 0, it raises TooLarge."""
         self._query: Final = query
@@ -274,7 +274,7 @@ class EtcdEntries:
     def __init__(
         self, port: ClientPort, ref: Reference, asked: EtcdRange | None, read: ReadLevel | None = None, *,
         is_kept: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``asked`` None: nothing. ``is_kept`` is as for :meth:`Reading.range`."""
         reading = Reading(partial(ask, port, ref, read=read))
         self._pages: Final = None if asked is None else Pages(reading, asked, is_kept=is_kept)

@@ -34,7 +34,7 @@ class EarlierSteps:
         self._overlapping = [
             other for other in self._ranges
             if is_within(other.key, start, end) or is_within(start, other.key, other.range_end)
-        ]  # fmt: skip
+        ]
         self._ranges.append(removed)
         put = [one for one in self._keys.values() if one is not None and is_within(one.key, start, end)]
         for entry in put:

@@ -98,7 +98,7 @@ class Sender:
     def __init__(
         self, command: Command, reading: Callable[[int], Reading], *, query: Query | None = None,
         is_wide: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``reading`` is as for ``until_whole``. With ``query``, a transaction that only reads is no command.
         ``is_wide``: the caller limits the steps, and may permit more than etcd does by default."""
         self._command: Final = command

@@ -266,7 +266,7 @@ def _add_transaction(parts: list[bytes], transaction: EtcdTransaction) -> None:
         parts += (
             _CHECK.pack(check.target, check.relation, check.number, len(check.key)), check.key,
             U32.pack(len(check.range_end)), check.range_end, U32.pack(len(check.value)), check.value,
-        )  # fmt: skip
+        )
     for steps in (then, otherwise):
         for step in steps:
             _add_step(parts, step)
@@ -293,7 +293,7 @@ def encode_range(asked: EtcdRange) -> bytes:
     head = _RANGE.pack(
         asked.flags, asked.revision, asked.limit, asked.min_mod, asked.max_mod, asked.min_create,
         asked.max_create, len(asked.key),
-    )  # fmt: skip
+    )
     return b"".join((head, asked.key, U32.pack(len(asked.range_end)), asked.range_end))
 
 
@@ -340,7 +340,7 @@ class _Reader:
             tuple([self.check() for _ in range(checks)]) if checks else (),
             tuple([self.step(depth) for _ in range(then)]) if then else (),
             tuple([self.step(depth) for _ in range(otherwise)]) if otherwise else (),
-        ))  # fmt: skip
+        ))
         return made
 
     def check(self) -> EtcdCheck:
@@ -432,7 +432,7 @@ def has_put(transaction: EtcdTransaction) -> bool:
     return any(
         isinstance(step, EtcdPut) or (isinstance(step, EtcdTransaction) and has_put(step))
         for steps in (transaction.then, transaction.otherwise) for step in steps
-    )  # fmt: skip
+    )
 
 
 def decode_range(data: bytes) -> EtcdRange:

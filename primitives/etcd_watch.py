@@ -31,7 +31,7 @@ from quorate.primitives.watch import PROGRESS, EventKind, EventShape, StreamEven
 
 _KINDS: Final = {
     PUT_PART: EventKind.PUT, REMOVED_PART: EventKind.REMOVED, EventKind.EXPIRED: EventKind.REMOVED,
-}  # fmt: skip
+}
 
 
 def _entry(data: bytes) -> EtcdEntry | None:
@@ -56,7 +56,7 @@ class EtcdChanges:
     event."""
 
     __slots__ = ("_earlier", "_filter", "_is_prefix", "_oldest", "_options", "_port", "_previous", "_ready",
-                 "_ref", "_removed", "_revision", "_stream")  # fmt: skip
+                 "_ref", "_removed", "_revision", "_stream")
 
     def __init__(self, port: ClientPort, revision: int | None, ref: Reference, **options: Any) -> None:
         """``options`` are those of ``ClientPort.watch``."""
@@ -136,7 +136,7 @@ class EtcdChanges:
             self._ready.append(event._replace(
                 revision=HEAD.unpack_from(event.value)[0], kind=_KINDS.get(event.kind, event.kind),
                 value=_whole(event.key, event.value), previous=former,
-            ))  # fmt: skip
+            ))
 
     def _wants(self, key: bytes) -> bool:
         return key.startswith(self._filter) if self._is_prefix else key == self._filter
@@ -172,5 +172,5 @@ class EtcdChanges:
                 former = _whole(key, head + entry.value)
             found.append(event._replace(
                 revision=revision, kind=EventKind.REMOVED, key=key, value=_whole(key, gone), previous=former
-            ))  # fmt: skip
+            ))
         self._ready.extend(found)

@@ -217,7 +217,7 @@ class Group(WatchedHandle):
     EVENTS = EventShape(
         value=_member, key=read_key, kinds={JOINED: "joined", UPDATED: "updated", LOST: "lost", LEFT: "left"},
         page=QueryOp.PAGE, row=_listed,
-    )  # fmt: skip
+    )
 
     __slots__ = ()
 
@@ -326,7 +326,7 @@ class Group(WatchedHandle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``async with group.watch() as events``. An event's key is the
         member's id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new
         metadata; ``lost``: its session ended and its grace period began; ``left``. The options are those of

@@ -448,7 +448,7 @@ _WITH_BODY: Final = (Op.JOIN, Op.UPDATE, Op.SEND, Op.SEND_ANY, Op.ACKNOWLEDGE)
 _ARGUMENTS: Final[dict[int, int]] = {
     Op.JOIN: 2, Op.LEAVE: 1, Op.UPDATE: 1, Op.FORGET: 1, Op.SEND: 1, Op.SEND_ANY: 0, Op.RECEIVE: 1,
     Op.ACKNOWLEDGE: 2,
-}  # fmt: skip
+}
 """The number of each command's arguments."""
 
 

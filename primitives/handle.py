@@ -164,7 +164,7 @@ class ClientPort(Protocol):
     def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, deferred: bool = False, carry_on: bool = False,
-    ) -> Awaitable[Answer]:  # fmt: skip
+    ) -> Awaitable[Answer]:
         """Executes a command, and first creates the primitive if it does not exist. The answer's code is OK
         or CONDITION. Await the result at once: the command may have started already.
 
@@ -181,7 +181,7 @@ class ClientPort(Protocol):
     def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, read: ReadLevel | None = None,
-    ) -> Awaitable[Answer | None]:  # fmt: skip
+    ) -> Awaitable[Answer | None]:
         """Answers a query with the code OK or CONDITION, or with None if the primitive does not exist.
         ``read`` None means :data:`LINEARIZABLE`. Await the result at once."""
 
@@ -189,7 +189,7 @@ class ClientPort(Protocol):
         self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
         prefix: bytes | None = None, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> WatchPort:  # fmt: skip
+    ) -> WatchPort:
         """The primitive's events after the position ``after``, or from now on. ``key`` or ``prefix``, both
         encoded, limit them. ``previous`` adds the values that were replaced, ``progress`` an event whenever
         the position moves without one. Buffers about ``buffer_bytes``. Does nothing until it is entered."""
@@ -274,7 +274,7 @@ class Handle(Taking):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
         config: bytes | None = None, read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._port: Final = port
         self._read: Final = check_read(read)
         name = check_full_name(name)

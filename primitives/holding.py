@@ -86,7 +86,7 @@ class Held(Taking):
     """
 
     __slots__ = ("_guard", "_holds_lease", "_lease", "_port", "_reason", "_ref", "_released", "_scope",
-                 "token")  # fmt: skip
+                 "token")
 
     def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease) -> None:
         self._port: Final = port

@@ -51,7 +51,7 @@ class IdGenerator(Handle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, block: int = 1000,
         read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read)
         self._block: Final = _count(block, "block")
         self._blocks: Final[deque[range]] = deque()

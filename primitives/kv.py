@@ -215,7 +215,7 @@ class Kv(WatchedHandle):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:  # fmt: skip
+    ) -> AsyncIterator[tuple[Key, Value]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
@@ -226,7 +226,7 @@ class Kv(WatchedHandle):
     def prefix(
         self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:  # fmt: skip
+    ) -> AsyncIterator[tuple[Key, Value]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`."""
         return Items(self._range(_item, Bounds.with_prefix(prefix), revision, limit, reverse, read))
@@ -235,7 +235,7 @@ class Kv(WatchedHandle):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None,
-    ) -> AsyncIterator[Page[tuple[Key, KvEntry]]]:  # fmt: skip
+    ) -> AsyncIterator[Page[tuple[Key, KvEntry]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page."""
         bounds = Bounds.chosen(start, end, prefix)
@@ -258,16 +258,16 @@ class Kv(WatchedHandle):
     def _range(
         self, made: Callable[[bytes, bytes], T], bounds: Bounds, revision: int | None, limit: int | None,
         reverse: bool, read: ReadLevel | None, *, values: bool = True,
-    ) -> Ranges[T]:  # fmt: skip
+    ) -> Ranges[T]:
         return Ranges(
             self._port, self._ref, made, bounds, values=values, limit=limit, reverse=reverse,
             read=read or self._read, revision=_revision(revision),
-        )  # fmt: skip
+        )
 
     async def size(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, read: ReadLevel | None = None,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``."""
         bounds, at = Bounds.chosen(start, end, prefix), _revision(revision)
@@ -332,7 +332,7 @@ class Kv(WatchedHandle):
         return Walk(
             self._port, self._ref, QueryOp.LEASES, lambda number, _: int(U64.unpack(number)[0]), values=False,
             read=read or self._read,
-        )  # fmt: skip
+        )
 
     # --- History --------------------------------------------------------------------------------------
 
@@ -359,7 +359,7 @@ class Kv(WatchedHandle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
         position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on; see :class:`~quorate.primitives.watching.Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
@@ -378,7 +378,7 @@ class Kv(WatchedHandle):
             prefix=None if prefix is None else encode_key(prefix), position=position, initial=initial,
             previous=previous, progress=progress, buffer_bytes=buffer_bytes,
             stream=partial(Changes, self._port, after),
-        )  # fmt: skip
+        )
 
 
 def _revision(revision: int | None) -> int:

@@ -158,7 +158,7 @@ class KvLease(Held):
         return Walk(
             self._port, self._ref, QueryOp.LEASE_KEYS, lambda key, _: read_key(key), values=False,
             read=read or LINEARIZABLE, given=(self.token,),
-        )  # fmt: skip
+        )
 
     def __repr__(self) -> str:
         return f"<lease {self.token} of {shown_name(self._ref.name)}, {self.state}>"

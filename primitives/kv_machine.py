@@ -150,7 +150,7 @@ _TOO_MANY: Final[Result] = (
 )
 _BUSY: Final[Result] = (
     Code.OVERLOADED, b"the entries of ranges that were removed just now are still being cleaned up"
-)  # fmt: skip
+)
 
 _START: Final = Bytes("start", 0, _BOUND_BYTES_MAX)
 _END: Final = Bytes("end", 0, _BOUND_BYTES_MAX)
@@ -433,7 +433,7 @@ _QUERIES: Final = {
     QueryOp.GET: _get_entry, QueryOp.SIZE: _size, QueryOp.PAGE: _page, QueryOp.LEASE: _lease,
     QueryOp.LEASES: _leases, QueryOp.OLDEST: _oldest,
     QueryOp.LEASE_KEYS: _lease_keys, QueryOp.RANGE: _range,
-}  # fmt: skip
+}
 
 
 class _Transact(Operation):
@@ -478,7 +478,7 @@ class KvMachine(Machine):
             ),
         },
         level=3,
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

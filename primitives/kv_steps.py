@@ -177,7 +177,7 @@ def _encode_check(check: Check, expected: bytes) -> list[Encoded]:
         found.append((Step.EQUAL + relation, key, b"", 0, expected))
     for kind, name in (
         (Step.REVISION, "revision"), (Step.CREATED, "created"), (Step.CHANGES, "changes"),
-    ):  # fmt: skip
+    ):
         number = getattr(check, name)
         if number is not None:
             found.append((kind + relation, key, b"", check_revision(number, name), b""))

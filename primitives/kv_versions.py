@@ -180,7 +180,7 @@ def find(view: View, key: bytes, revision: int = 0) -> bytes | None:
 def between(
     view: View, start: bytes, end: bytes, revision: int = 0, *, reverse: bool = False,
     passing: Passing | None = None,
-) -> Iterator[Row]:  # fmt: skip
+) -> Iterator[Row]:
     """Iterates over the entries from ``start`` to before ``end`` (empty: to the last) at a revision (0: now),
     in order or reversed. Without ``passing``, there is a key with an empty row now and then, after
     ``MARK_ROWS`` rows that do not count: see :class:`Bounded`."""
@@ -327,7 +327,7 @@ def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
         if (
             row[:EVENT_ID_BYTES] < removal.event_id and removal.start <= key
             and (not removal.end or key < removal.end)
-        ):  # fmt: skip
+        ):
             return revision_of(removal.event_id)
     return 0
 

@@ -52,7 +52,7 @@ def _changed(data: bytes) -> Any:
 EVENTS: Final = EventShape(
     value=_changed, key=read_key, kinds={RANGE_REMOVED: "range_removed"}, page=QueryOp.PAGE,
     row=lambda key, row: (value_of(row), U64.unpack_from(row)[0]) if row else None,
-)  # fmt: skip
+)
 
 
 class Changes:

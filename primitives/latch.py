@@ -45,7 +45,7 @@ class Latch(Handle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, count: int | None = None,
         read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         config = None if count is None else U64.pack(_checked(count, "count", 1))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
         self._first = count or 1

@@ -68,7 +68,7 @@ class LatchMachine(Machine):
         },
         {QueryOp.COUNT: Operation("COUNT")},
         has_capacity=True, level=3,
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

@@ -61,7 +61,7 @@ class List(WatchedHandle):
     EVENTS = EventShape(
         value=read_value, key=_index, kinds={INSERTED: "inserted"}, page=QueryOp.PAGE, is_indexed=True,
         row=lambda _, row: (read_value(row[ITEM_BYTES:]), int(U64.unpack_from(row)[0])),
-    )  # fmt: skip
+    )
 
     __slots__ = ()
 
@@ -203,7 +203,7 @@ class List(WatchedHandle):
             self._port, self._ref, QueryOp.PAGE, lambda _, row: read_value(row[ITEM_BYTES:]), values=True,
             read=read or self._read, after=U64.pack(start - 1) if start else b"",
             most=None if stop is None else max(stop - start, 0),
-        )  # fmt: skip
+        )
 
     def __aiter__(self) -> AsyncIterator[Value]:
         """Iterates over all elements; see :meth:`slice`."""
@@ -212,7 +212,7 @@ class List(WatchedHandle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``async with list.watch() as events``. Their kinds are
         ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
         moment. The options are those of :meth:`Map.watch`.
@@ -223,4 +223,4 @@ class List(WatchedHandle):
         return self._watch(
             position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )

@@ -142,7 +142,7 @@ class Lock(Handle, Acquirer[Grant]):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, reentrant: bool = False,
         delay: float | None = None, read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(port, namespace, name, partitions=0, read=read)
         self._reentrant: Final = reentrant
         self._delay_ms: Final = to_ttl_ms(delay, "delay")

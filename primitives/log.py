@@ -90,7 +90,7 @@ class _Pages:
     def __init__(
         self, port: ClientPort, ref: Reference, start: int, level: ReadLevel, *, may_skip: bool,
         follows: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``follows``: notices if the cluster is restored from a backup, which has fewer entries. New ones
         then get the indexes of those that were lost."""
         self._follows: Final = follows
@@ -376,7 +376,7 @@ class Log(WatchedHandle):
         return Walk(
             self._port, self._ref, QueryOp.CONSUMERS, lambda name, row: (name.decode(), _number(row)),
             values=True, read=read or self._read,
-        )  # fmt: skip
+        )
 
     async def forget(self, consumer: str) -> bool:
         """Removes a consumer. Returns False if there is none of this name."""
@@ -416,7 +416,7 @@ class Log(WatchedHandle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``async with log.watch() as events``. An entry that is appended is
         ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are removed.
         The options are those of :meth:`Map.watch`."""

@@ -17,33 +17,33 @@ _MODULES: Final = frozenset((
     "anyio", "asyncio", "datetime", "gc", "http", "inspect", "io", "locale", "multiprocessing", "os",
     "pathlib", "platform", "random", "requests", "secrets", "select", "shutil", "signal", "socket",
     "subprocess", "sys", "tempfile", "threading", "time", "trio", "urllib", "uuid", "weakref",
-))  # fmt: skip
+))
 """What these give depends on the clock, on chance or on the computer."""
 _HARMLESS: Final = frozenset((
     "datetime.UTC", "datetime.date.fromisoformat", "datetime.datetime.fromisoformat", "datetime.timedelta",
     "datetime.timezone", "uuid.UUID", "uuid.uuid5",
-))  # fmt: skip
+))
 _ROUNDED: Final = frozenset(
     f"math.{name}" for name in (
         "acos", "acosh", "asin", "asinh", "atan", "atan2", "atanh", "cbrt", "cos", "cosh", "erf", "erfc",
         "exp", "exp2", "expm1", "gamma", "lgamma", "log", "log10", "log1p", "log2", "pow", "sin", "sinh",
         "tan", "tanh",
     )
-)  # fmt: skip
+)
 """Their last digits differ between processors and C libraries."""
 _BUILTINS: Final = frozenset((
     "__import__", "breakpoint", "compile", "eval", "exec", "exit", "globals", "hash", "id", "input", "locals",
     "open", "quit", "vars",
-))  # fmt: skip
+))
 _ENDINGS: Final = frozenset(("BaseException", "GeneratorExit", "KeyboardInterrupt", "SystemExit"))
 """These end a program unless it catches them."""
 _CONTAINERS: Final = frozenset((
     "Counter", "OrderedDict", "bytearray", "defaultdict", "deque", "dict", "list", "set",
-))  # fmt: skip
+))
 _CHANGING: Final = frozenset((
     "add", "append", "appendleft", "clear", "discard", "extend", "extendleft", "insert", "pop", "popitem",
     "popleft", "remove", "reverse", "setdefault", "sort", "update",
-))  # fmt: skip
+))
 """Methods that change a list, dict or set."""
 _ORDERING: Final = frozenset(("enumerate", "iter", "list", "map", "reversed", "tuple", "zip"))
 """These keep the order of a set."""

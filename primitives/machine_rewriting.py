@@ -13,7 +13,7 @@ _CHECKS: Final = {
     **dict.fromkeys(("all", "any", "dict"), "gathered"),
     **dict.fromkeys(("ascii", "repr", "str"), "shown"),
     "bytearray": "sized", "bytes": "sized", "filter": "settled",
-}  # fmt: skip
+}
 """By built-in function: what of ``machine_steps`` its arguments go through."""
 _READERS: Final = frozenset((
     "array.array", "collections.Counter", "collections.OrderedDict", "collections.deque",
@@ -24,12 +24,12 @@ _READERS: Final = frozenset((
     "itertools.groupby", "itertools.islice", "itertools.pairwise", "itertools.permutations",
     "itertools.product", "itertools.starmap", "itertools.takewhile", "itertools.tee",
     "itertools.zip_longest",
-))  # fmt: skip
+))
 """Functions of other modules that keep the order of a set."""
 _SHOWING: Final = frozenset((
     "center", "expandtabs", "extend", "extendleft", "fromkeys", "join", "ljust", "replace", "rjust",
     "to_bytes", "update", "zfill",
-))  # fmt: skip
+))
 """Methods that keep the order of the set that they are given, or make something of the given length."""
 _OPERATORS: Final[dict[type[ast.operator], str]] = {ast.LShift: "lshift", ast.Mult: "mul", ast.Pow: "pow"}
 """These can make something huge of small operands."""

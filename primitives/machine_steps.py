@@ -26,7 +26,7 @@ __all__ = [
     "BrokeRule", "begin", "capped", "caught", "each", "each_settled", "enter", "formatted", "gathered",
     "leave", "method", "operate", "ordered", "pairs", "remainder", "settled", "shown", "sized", "spec",
     "step", "whole",
-]  # fmt: skip
+]
 
 STEPS_MAX: Final = 100_000
 """Passes of loops and calls of functions in one call of a machine."""

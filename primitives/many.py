@@ -37,12 +37,12 @@ class Walk(Generic[T]):
     """
 
     __slots__ = ("_after", "_given", "_left", "_made", "_op", "_partitions", "_port", "_read", "_ref",
-                 "_rows", "_turning", "_values")  # fmt: skip
+                 "_rows", "_turning", "_values")
 
     def __init__(
         self, port: ClientPort, ref: Reference, op: int, made: Callable[[bytes, bytes], T], *, values: bool,
         read: ReadLevel, after: bytes = b"", most: int | None = None, given: tuple[Any, ...] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._port: Final = port
         self._ref: Final = ref
         self._op: Final = op
@@ -101,12 +101,12 @@ class Merge(Generic[T]):
     """
 
     __slots__ = ("_descending", "_heads", "_left", "_made", "_op", "_pages", "_port", "_read", "_ref",
-                 "_turning")  # fmt: skip
+                 "_turning")
 
     def __init__(
         self, port: ClientPort, ref: Reference, op: int, made: Callable[[bytes, bytes], T], *,
         descending: bool, read: ReadLevel, most: int | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._port: Final = port
         self._ref: Final = ref
         self._op: Final = op
@@ -244,7 +244,7 @@ async def fetch_many(
 async def send_many(
     port: ClientPort, ref: Reference, op: int, first: int | None, keys: Sequence[bytes],
     values: Sequence[bytes],
-) -> list[Answer]:  # fmt: skip
+) -> list[Answer]:
     """Executes the command ``op`` with ``[first, key, length, ...]`` and the values as body, as often as
     needed: one command after the other in a partition, all partitions concurrently. With ``first`` None, the
     arguments begin with a key. Returns the answers."""

@@ -149,14 +149,14 @@ class Map(KeyedHandle):
     EVENTS = EventShape(
         value=read_value, key=read_key, page=QueryOp.PAGE,
         row=lambda key, row: (value_of_row(row), entries.HEADER.unpack_from(row)[0]),
-    )  # fmt: skip
+    )
 
     __slots__ = ("_bound",)
 
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
         pinned: bool = False, read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         wanted = check_partitions(partitions, pinned)
         config = None if wanted is None else b""
         created = self.PARTITIONS if wanted is None else wanted
@@ -457,7 +457,7 @@ class Map(KeyedHandle):
         return {
             name: value_of_row(content)
             for name, content in zip(names, contents, strict=True) if content is not None
-        }  # fmt: skip
+        }
 
     async def put_many(self, items: Mapping[Key, Value], *, ttl: float | None = None) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one

@@ -366,7 +366,7 @@ class MapMachine(Machine):
         },
         partitioned=True,
         once=(Op.LOCK, Op.UNLOCK),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

@@ -37,7 +37,7 @@ class KeyWait(Generic[E]):
     def __init__(
         self, watch: Callable[..., Watch], read: Callable[[list[Key]], Awaitable[list[E | None]]],
         revisions: dict[Key, int], *, needs_all: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``watch`` takes an encoded ``key`` or ``prefix``. ``revisions`` has what the caller knows of each
         key; 0: no entry. The call ends when one key differs from that, or with ``needs_all`` when all do."""
         self._watch: Final = watch

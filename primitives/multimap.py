@@ -121,14 +121,14 @@ class Multimap(WatchedHandle):
     EVENTS = EventShape(
         value=read_value, key=_key, kinds={EMPTIED: "emptied"}, page=QueryOp.PAGE,
         row=lambda key, row: (read_value(row[U64.size :]), int(U64.unpack_from(row)[0])),
-    )  # fmt: skip
+    )
 
     __slots__ = ()
 
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
         pinned: bool = False, read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         wanted = check_partitions(partitions, pinned)
         config = None if wanted is None else b""
         super().__init__(port, namespace, name, partitions=wanted, config=config, read=read)
@@ -236,20 +236,20 @@ class Multimap(WatchedHandle):
             self._port, self._ref, QueryOp.PAGE,
             lambda place, row: (_key(place), read_value(row[U64.size :])), values=True,
             read=read or self._read,
-        )  # fmt: skip
+        )
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates with ``async for`` over the keys that have values, each once, in no particular order."""
         return Walk(
             self._port, self._ref, QueryOp.KEYS, lambda place, _: _key(place), values=False,
             read=read or self._read,
-        )  # fmt: skip
+        )
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = True, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``async with multimap.watch() as events``. Their kinds are:
 
         - ``put``: the key has one more value, ``event.value``.
@@ -266,4 +266,4 @@ class Multimap(WatchedHandle):
         return self._watch(
             prefix=within if key is None else place(encode_key(key)), position=position, initial=initial,
             previous=previous, progress=progress, buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )

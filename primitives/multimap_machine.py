@@ -376,7 +376,7 @@ class MultimapMachine(Machine):
         partitioned=True,
         level=3,
         once=(),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

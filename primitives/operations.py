@@ -80,7 +80,7 @@ class Number(Argument):
     def __init__(
         self, name: str, least: int = 0, most: int = INT_MAX, *, or_none: bool = False, only_with: int = 0,
         not_with: int = 0,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(name, f"an integer from {least} to {most}{' or null' if or_none else ''}")
         self.least: Final = least
         self.most: Final = most
@@ -278,14 +278,14 @@ class Operation:
     __slots__ = ("_flags_at", "_former", "_lengths_at", "_related", "_shortest", "arguments", "body",
                  "body_bytes_max", "by_holder", "compares", "counts", "deferred", "each", "key_at",
                  "key_step", "later_level", "least", "level", "most", "name", "optional", "replaces",
-                 "space")  # fmt: skip
+                 "space")
 
     def __init__(
         self, name: str, *arguments: Argument, optional: int = 0, each: tuple[Argument, ...] = (),
         least: int = 0, most: int = 0, body: int = Body.NOTHING, body_bytes_max: int = VALUE_BYTES_MAX,
         compares: int = 0, space: int = Space.UNSAID, replaces: int = 0, deferred: bool = False,
         by_holder: bool = False, level: int = 1, later: tuple[Argument, ...] = (), later_level: int = 1,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._former: Final = len(arguments)
         """The number of arguments without those that were added later."""
         self._shortest: Final = len(arguments) - optional
@@ -310,7 +310,7 @@ class Operation:
         flags = [at for at, argument in enumerate(arguments) if isinstance(argument, Flags)]
         self._flags_at: Final = flags[0] if flags else -1
         related = [at for at, argument in enumerate(arguments)
-                   if isinstance(argument, Number) and (argument.only_with or argument.not_with)]  # fmt: skip
+                   if isinstance(argument, Number) and (argument.only_with or argument.not_with)]
         self._related: Final = tuple(related)
         keys = [at for at, argument in enumerate((*arguments, *each)) if isinstance(argument, Key)]
         self.key_at: Final = keys[0] if keys else -1
@@ -454,13 +454,13 @@ class Operations:
     """
 
     __slots__ = ("_once", "commands", "has_capacity", "has_class", "level", "partitioned", "queries",
-                 "takes_space")  # fmt: skip
+                 "takes_space")
 
     def __init__(
         self, commands: Mapping[int, Operation], queries: Mapping[int, Operation], *,
         partitioned: bool = False, has_capacity: bool = False, has_class: bool = False, level: int = 1,
         once: Collection[int] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._once: Final = None if once is None else frozenset(once)
         self.commands: Final = commands
         self.queries: Final = queries

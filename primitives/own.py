@@ -42,7 +42,7 @@ class Machine(WatchedHandle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, kind: type | str | None = None,
         read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._class = ""
         self._version = 0
         if isinstance(kind, type) and issubclass(kind, StateMachine):
@@ -74,11 +74,11 @@ class Machine(WatchedHandle):
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches what the machine emits from now on: ``async with machine.watch() as events``. All events
         are of the kind ``put``. The options are those of :meth:`Map.watch`."""
         return self._watch(
             key=None if key is None else encode_key(key),
             prefix=None if prefix is None else encode_key(prefix), position=position, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )

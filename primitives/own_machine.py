@@ -215,7 +215,7 @@ class MachineMachine(Machine):
         {Op.CALL: Operation("CALL", *_ARGUMENTS, body=Body.VALUE, space=Space.TAKES)},
         {QueryOp.ASK: Operation("ASK", *_ARGUMENTS, body=Body.VALUE)},
         has_class=True, level=3,
-    )  # fmt: skip
+    )
 
     def objection(self, config: bytes) -> str:
         """Refuses a machine without a class."""

@@ -34,7 +34,7 @@ GRANT: Final = struct.Struct(">QQ")
 PAGE: Final = Operation(
     "PAGE", Bytes("after", GRANT.size, GRANT.size, or_none=True), Number("rows", 1, PAGE_ROWS_MAX),
     Boolean("with contents"),
-)  # fmt: skip
+)
 _STATE: Final = struct.Struct(">QQQI")
 _OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait for permits")
 

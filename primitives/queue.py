@@ -85,7 +85,7 @@ class Queue(WatchedHandle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, capacity: int | None = None,
         read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         if capacity is not None and check_int64(capacity, "capacity") < 1:
             raise ValueError(f"a queue's capacity is from 1, not {capacity}")
         config = None if capacity is None else U64.pack(capacity)
@@ -167,7 +167,7 @@ class Queue(WatchedHandle):
         return Walk(
             self._port, self._ref, QueryOp.PAGE, lambda _, row: read_value(row[U64.size :]), values=True,
             read=read or self._read,
-        )  # fmt: skip
+        )
 
     def __aiter__(self) -> AsyncIterator[Value]:
         """Like :meth:`elements`."""
@@ -176,7 +176,7 @@ class Queue(WatchedHandle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``async with queue.watch() as events``. An element that is offered
         or returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
         key is the element's index, which grows along the queue. The options are those of
@@ -184,4 +184,4 @@ class Queue(WatchedHandle):
         return self._watch(
             position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )

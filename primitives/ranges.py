@@ -126,12 +126,12 @@ class Ranges(Generic[T]):
     """
 
     __slots__ = ("_bounds", "_left", "_made", "_port", "_position", "_read", "_ref", "_reverse", "_revision",
-                 "_turning", "_values")  # fmt: skip
+                 "_turning", "_values")
 
     def __init__(
         self, port: ClientPort, ref: Reference, made: Callable[[bytes, bytes], T], bounds: Bounds, *,
         values: bool, limit: int | None, reverse: bool, read: ReadLevel, revision: int | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         if limit is not None and type(limit) is not int:
             raise TypeError(f"limit is an int, not {type(limit).__name__}")
         if limit is not None and limit < 0:
@@ -306,7 +306,7 @@ async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None
 async def append(
     port: ClientPort, ref: Reference, prefix: str | bytes, more: list[Any], body: bytes = b"", *,
     deferred: bool = False,
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Sets an entry with a generated key, and returns that. ``more`` are the arguments after the number.
 
     A pinned primitive chooses the number in the same command. Otherwise the partition of the prefix chooses

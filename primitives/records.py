@@ -374,7 +374,7 @@ class MoveProgress(NamedTuple):
 Record = (
     Command | CommandBatch | Register | EndSession | Expire | Fire | Marker | Open | Internal | Delete
     | FinishDeletion | Close | Move | Compare
-)  # fmt: skip
+)
 
 
 _PRIMITIVES_KEPT_MAX: Final = 4096
@@ -410,7 +410,7 @@ def command_head(session_id: bytes, number: int, slot: int, epoch: int) -> bytes
 def join_command(
     head: bytes, sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
     exceptions: tuple[int, ...], args: bytes, body: bytes,
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes a command from encoded arguments of at most ``ARGUMENT_BYTES_MAX`` and a ``head`` of
     :func:`command_head`."""
     rest = _rest(sequence, acknowledged, primitive, partition, type, op, exceptions, len(args))
@@ -420,7 +420,7 @@ def join_command(
 def _rest(
     sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
     exceptions: tuple[int, ...], last: int,
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes the rest of a header and the exceptions; ``last`` is the last field."""
     rest = _COMMAND_REST.pack(
         sequence, acknowledged, primitive[0], primitive[1], partition, type, op, len(exceptions), last
@@ -431,7 +431,7 @@ def _rest(
 def join_batch(
     head: bytes, sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
     exceptions: tuple[int, ...], args: list[bytes], bodies: list[bytes],
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes a batch of up to ``BATCH_COMMANDS_MAX`` commands, like :func:`join_command`."""
     count = len(args)
     rest = _rest(sequence, acknowledged, primitive, partition, type, op, exceptions, count)
@@ -444,7 +444,7 @@ def join_batch(
 def join_query(
     slot: int, epoch: int, primitive: PrimitiveId, partition: int, type: int, op: int, read: int, bound: int,
     args: bytes, body: bytes,
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes a query from encoded arguments of at most ``ARGUMENT_BYTES_MAX``."""
     return query_header(slot, epoch, primitive, partition, type, op, read, bound, len(args)) + args + body
 
@@ -452,7 +452,7 @@ def join_query(
 def query_header(
     slot: int, epoch: int, primitive: PrimitiveId, partition: int, type: int, op: int, read: int, bound: int,
     args_bytes: int,
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes what a query has in front of its arguments."""
     return QUERY_HEADER.pack(
         Kind.QUERY, slot, epoch, primitive[0], primitive[1], partition, type, op, read, bound, args_bytes
@@ -518,7 +518,7 @@ def encode_open(record: Open) -> bytes:
     header = OPEN_HEADER.pack(
         Kind.OPEN, record.slot, record.primitive[0], record.primitive[1], record.partition, record.type,
         record.asked,
-    )  # fmt: skip
+    )
     return header + record.config
 
 
@@ -644,7 +644,7 @@ def _with_header(kind: Any, data: bytes, end: int, args: object, body: object) -
         data[1:17], u64_at(data, 17), u16_at(data, 25), u32_at(data, 27), u64_at(data, 31), u64_at(data, 39),
         _primitive_id(data[47:57]), u16_at(data, 57), data[TYPE_AT], data[TYPE_AT + 1], exceptions, args,
         body,
-    ))  # fmt: skip
+    ))
 
 
 def decode_query(data: bytes) -> Query:
@@ -662,7 +662,7 @@ def decode_query(data: bytes) -> Query:
     return tuple.__new__(Query, (
         u16_at(data, 1), u32_at(data, 3), _primitive_id(data[7:17]), u16_at(data, 17), data[19], data[20],
         data[_READ_AT], u64_at(data, 22), args, data[end:],
-    ))  # fmt: skip
+    ))
 
 
 def decode_record(data: bytes) -> Record:

@@ -103,7 +103,7 @@ TYPES: Final = (
             "EtcdTransaction",
         ),
     ),
-)  # fmt: skip
+)
 
 
 def machines() -> dict[int, Machine]:

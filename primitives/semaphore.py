@@ -125,7 +125,7 @@ class Semaphore(Handle, Acquirer[Permit]):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, permits: int | None = None,
         read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         config = None if permits is None else U64.pack(_count(permits))
         super().__init__(port, namespace, name, partitions=0, config=config, read=read)
         self._first: Final = permits or 1

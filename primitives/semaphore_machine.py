@@ -45,7 +45,7 @@ PERMITS: Final = Number("permits", 1, PERMITS_MAX)
 _PERMITS: Final = Permits(1)
 _DRAINS: Final[Result] = (
     Code.OVERLOADED, b"the semaphore was deleted, and its holders have not let go yet: try again later"
-)  # fmt: skip
+)
 
 
 class SemaphoreMachine(Machine):

@@ -80,7 +80,7 @@ class Set(KeyedHandle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
         pinned: bool = False, read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         wanted = check_partitions(partitions, pinned)
         config = None if wanted is None else b""
         created = self.PARTITIONS if wanted is None else wanted
@@ -186,7 +186,7 @@ class Set(KeyedHandle):
         return Walk(
             self._port, self._ref, QueryOp.PAGE, lambda element, _: read_key(element), values=False,
             read=read or self._read,
-        )  # fmt: skip
+        )
 
     def __aiter__(self) -> AsyncIterator[Key]:
         """Like :meth:`elements`."""

@@ -187,7 +187,7 @@ class SetMachine(Machine):
         },
         partitioned=True,
         once=(),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

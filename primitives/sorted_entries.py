@@ -105,7 +105,7 @@ _NUMBER: Final = Number("number", 0, NUMBER_MAX)
 APPEND_ENTRY: Final = Operation(
     "APPEND", Prefix(), _NUMBER, Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION), Flags(Flag.SESSION),
     body=Body.VALUE, space=Space.TAKES,
-)  # fmt: skip
+)
 APPEND_ELEMENT: Final = Operation("APPEND", Prefix(), _NUMBER, TTL, space=Space.TAKES)
 
 

@@ -131,7 +131,7 @@ class SortedMap(Map):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:  # fmt: skip
+    ) -> AsyncIterator[tuple[Key, Value]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
@@ -143,7 +143,7 @@ class SortedMap(Map):
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:  # fmt: skip
+    ) -> AsyncIterator[tuple[Key, Value]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`."""
         return Items(self._range(_item, Bounds.with_prefix(prefix), limit, reverse, read))
@@ -151,7 +151,7 @@ class SortedMap(Map):
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[Page[tuple[Key, Value]]]:  # fmt: skip
+    ) -> AsyncIterator[Page[tuple[Key, Value]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later one.
         An empty range has one page."""
@@ -173,7 +173,7 @@ class SortedMap(Map):
     async def count(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         read: ReadLevel | None = None,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
         of :meth:`range`; :meth:`size` counts all entries without that."""
         bounds = Bounds.chosen(start, end, prefix)
@@ -182,7 +182,7 @@ class SortedMap(Map):
 
     async def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
@@ -199,8 +199,8 @@ class SortedMap(Map):
     def _range(
         self, made: Callable[[bytes, bytes], T], bounds: Bounds, limit: int | None, reverse: bool,
         read: ReadLevel | None, *, values: bool = True,
-    ) -> Ranges[T]:  # fmt: skip
+    ) -> Ranges[T]:
         return Ranges(
             self._port, self._ref, made, bounds, values=values, limit=limit, reverse=reverse,
             read=read or self._read,
-        )  # fmt: skip
+        )

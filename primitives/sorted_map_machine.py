@@ -33,7 +33,7 @@ class SortedMapMachine(MapMachine):
         {**MapMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
         partitioned=True, level=3,
         once=(MapOp.LOCK, MapOp.UNLOCK),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes a command of maps, or one of ``sorted_entries.Op``."""

@@ -99,7 +99,7 @@ class SortedSet(Set):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[Key]:  # fmt: skip
+    ) -> AsyncIterator[Key]:
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``async for``. None is
         no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
 
@@ -111,14 +111,14 @@ class SortedSet(Set):
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None,
-    ) -> AsyncIterator[Key]:  # fmt: skip
+    ) -> AsyncIterator[Key]:
         """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
         return Items(self._range(Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[Page[Key]]:  # fmt: skip
+    ) -> AsyncIterator[Page[Key]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the set: all changes of every partition up to there, and no later one.
         An empty range has one page."""
@@ -131,7 +131,7 @@ class SortedSet(Set):
     async def count(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         read: ReadLevel | None = None,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
         :meth:`range`; :meth:`size` counts all elements without that."""
         pages = self.pages(start, end, prefix=prefix, read=read)
@@ -139,7 +139,7 @@ class SortedSet(Set):
 
     async def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
@@ -159,4 +159,4 @@ class SortedSet(Set):
         return Ranges(
             self._port, self._ref, _element, bounds, values=False, limit=limit, reverse=reverse,
             read=read or self._read,
-        )  # fmt: skip
+        )

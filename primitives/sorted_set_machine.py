@@ -22,7 +22,7 @@ class SortedSetMachine(SetMachine):
         {**SetMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
         partitioned=True, level=3,
         once=(),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes a command of sets, or one of ``sorted_entries.Op``."""

@@ -64,7 +64,7 @@ class _Running(Taking):
     """A step whose method has begun. Implements ``gathering.GatheredStep``."""
 
     __slots__ = ("_coroutine", "_failure", "_index", "_port", "_step", "asked", "error", "has_more",
-                 "is_overtaken", "part", "ref", "result")  # fmt: skip
+                 "is_overtaken", "part", "ref", "result")
 
     def __init__(self, port: ClientPort, index: int, step: Step[Any]) -> None:
         self._port: Final = port

@@ -129,7 +129,7 @@ def as_command(transaction: Command, part: Part) -> Command:
     return Command(
         transaction.session_id, transaction.number, slot, transaction.epoch, transaction.sequence, 0,
         PrimitiveId(slot, Revision(part.created)), 0, part.type, part.op, (), part.args, part.body,
-    )  # fmt: skip
+    )
 
 
 def operation_of(described: Operations, part: Part) -> Operation | None:

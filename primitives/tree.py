@@ -110,7 +110,7 @@ class Tree(WatchedHandle):
     EVENTS = EventShape(
         value=read_value, key=_decoded, page=QueryOp.PAGE,
         row=lambda key, row: (value_of_row(row), HEADER.unpack_from(row)[0]),
-    )  # fmt: skip
+    )
 
     __slots__ = ("_bound",)
 
@@ -123,7 +123,7 @@ class Tree(WatchedHandle):
     async def create(
         self, path: str, value: Value = None, *, recursive: bool = False, session: bool = False,
         sequential: bool = False,
-    ) -> str | None:  # fmt: skip
+    ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
 
         - ``recursive`` also creates the nodes above it that are missing, with the value None. Otherwise
@@ -146,7 +146,7 @@ class Tree(WatchedHandle):
         answer = await self._port.command(
             self._ref, Op.CREATE, [_node(path), flags], encode_value(value),
             deferred=flags & Flag.SESSION != 0,
-        )  # fmt: skip
+        )
         if answer.code == Code.OK:
             return answer
         if answer.result:
@@ -227,7 +227,7 @@ class Tree(WatchedHandle):
         return Walk(
             self._port, self._ref, QueryOp.CHILDREN, lambda key, _: _decoded(key).rpartition("/")[2],
             values=False, read=read or self._read, given=(_encoded(path),),
-        )  # fmt: skip
+        )
 
     def nodes(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, Value]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
@@ -237,7 +237,7 @@ class Tree(WatchedHandle):
         return Items(Ranges(
             self._port, self._ref, lambda key, row: (_decoded(key), value_of_row(row)), bounds, values=True,
             limit=None, reverse=False, read=read or self._read,
-        ))  # fmt: skip
+        ))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
         """Returns the number of nodes."""
@@ -251,7 +251,7 @@ class Tree(WatchedHandle):
     def watch(
         self, path: str = "/", *, position: Position | None = None, initial: bool = False,
         previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches a node and all nodes below it; see :class:`~quorate.primitives.watching.Watch`. The path is
         the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
 
@@ -260,4 +260,4 @@ class Tree(WatchedHandle):
         return self._watch(
             prefix=_encoded(path), position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )

@@ -297,7 +297,7 @@ class TreeMachine(Machine):
         },
         level=3,
         once=(),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

@@ -148,7 +148,7 @@ class ValueMachine(Machine):
         },
         {QueryOp.GET: Operation("GET"), QueryOp.PAGE: PAGE_BY_KEY},
         once=(),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

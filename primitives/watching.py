@@ -45,14 +45,14 @@ class Watch:
     """
 
     __slots__ = ("_filter", "_listing", "_made", "_port", "_prefix", "_progress", "_ready", "_ref", "_shape",
-                 "_stream")  # fmt: skip
+                 "_stream")
 
     def __init__(
         self, port: ClientPort, ref: Reference, shape: EventShape, *, key: bytes | None = None,
         prefix: bytes | None = None, position: Position | None = None, initial: bool = False,
         previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
         stream: Callable[..., WatchPort] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``key`` or ``prefix``, encoded, filter the events. ``stream`` opens the events in place of the
         port's ``watch``. The rest is as in :meth:`KeyedHandle.watch`."""
         if key is not None and prefix is not None:
@@ -80,7 +80,7 @@ class Watch:
         self._stream: Final = (stream or port.watch)(
             ref, after=position, key=key, prefix=prefix, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )
         self._made: Final = {**KIND_NAMES, **shape.kinds}
 
     @property
@@ -205,7 +205,7 @@ class Watch:
             self._made.get(kind, f"kind {kind}"), shape.key(key) if key else None,
             shape.value(value) if value else None, shape.value(previous) if previous else None, revision,
             partition,
-        )  # fmt: skip
+        )
 
 
 class WatchedHandle(Handle):
@@ -233,7 +233,7 @@ class KeyedHandle(WatchedHandle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on; see :class:`~quorate.primitives.watching.Watch`.
 
         - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events
@@ -253,4 +253,4 @@ class KeyedHandle(WatchedHandle):
             key=None if key is None else encode_key(key),
             prefix=None if prefix is None else encode_key(prefix), position=position, initial=initial,
             previous=previous, progress=progress, buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )

@@ -144,12 +144,12 @@ class Task(Held):
     WHAT = "a task of"
 
     __slots__ = ("_ended", "_is_taken", "_retry_ms", "_until", "_verdict", "attempt", "id", "priority",
-                 "value")  # fmt: skip
+                 "value")
 
     def __init__(
         self, port: ClientPort, ref: Reference, result: bytes, lease: Lease, retry_ms: int | None,
         until: float = math.inf,
-    ) -> None:  # fmt: skip
+    ) -> None:
         id, token, attempt, order = TASK.unpack_from(result)
         super().__init__(port, ref, token, lease)
         self._retry_ms: Final = retry_ms
@@ -361,7 +361,7 @@ class WorkQueue(WatchedHandle):
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, attempts: int | None = None,
         read: ReadLevel = LINEARIZABLE,
-    ) -> None:  # fmt: skip
+    ) -> None:
         if attempts is not None and check_int64(attempts, "attempts") < 1:
             raise ValueError(f"a task has at least 1 attempt, not {attempts}")
         config = None if attempts is None else U64.pack(attempts)
@@ -504,7 +504,7 @@ class WorkQueue(WatchedHandle):
     async def set_limits(
         self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
         running: int | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
 
         - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
@@ -590,7 +590,7 @@ class WorkQueue(WatchedHandle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``async with queue.watch() as events``. A task that is submitted
         is ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
         an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its time
@@ -599,7 +599,7 @@ class WorkQueue(WatchedHandle):
         return self._watch(
             position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )
 
 
 def _limit_ms(limit: float | None) -> int:

@@ -285,7 +285,7 @@ def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
             ctx.arm(0, DROP)
         save(ctx, state._replace(
             cleared=state.last, ready=0, delayed=0, assigned=0, dead=0, rank=0, id=0, dropping=True
-        ))  # fmt: skip
+        ))
     return OK
 
 
@@ -415,7 +415,7 @@ class WorkQueueMachine(Machine):
         },
         has_capacity=True, level=3,
         once=(),
-    )  # fmt: skip
+    )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""

@@ -188,7 +188,7 @@ _ELSEWHERE: Final = {
     "quorate.router.client.together": ("Together",),
     "quorate.shards.process.config": ("DirectoryInUse", "NodeFailed", "StartError"),
     "quorate.shards.node.embedding": ("embedded",),
-}  # fmt: skip
+}
 _WHERE: Final = {
     **{name: module for module, names in _ELSEWHERE.items() for name in names},
     **{name: found.module for found in TYPES for name in (found.handle, *found.exports)},

@@ -38,7 +38,7 @@ _MODULES: Final = {
     "Backend": "backend", "Scheduler": "beat", "Transport": "transport", "DatabaseScheduler": "database_beat",
     **dict.fromkeys(("WaitingTask", "step", "waiting"), "tasks"),
     **dict.fromkeys(("LastRun", "MissedRun", "Periodic", "Timetable"), "timetable"),
-}  # fmt: skip
+}
 """Names that are imported when they are first used, so that a program loads only the parts that it runs."""
 
 _TRANSPORTS.update(dict.fromkeys(_SCHEMES, f"{__name__}:Transport"))

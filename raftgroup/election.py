@@ -90,7 +90,7 @@ def ask_prevotes(s: State) -> None:
             s.messages.append(Message(
                 MessageKind.PRE_VOTE, s.id, voter, term, index=s.log.last, log_term=s.log.last_term,
                 commit=s.commit,
-            ))  # fmt: skip
+            ))
 
 
 def start_election(s: State, *, transfer: bool = False) -> None:
@@ -113,7 +113,7 @@ def start_election(s: State, *, transfer: bool = False) -> None:
             s.messages_after_sync.append(Message(
                 MessageKind.VOTE, s.id, voter, s.term, index=s.log.last, log_term=s.log.last_term,
                 commit=s.commit, context=int(transfer),
-            ))  # fmt: skip
+            ))
 
 
 def on_pre_vote(s: State, m: Message) -> None:
@@ -122,7 +122,7 @@ def on_pre_vote(s: State, m: Message) -> None:
     granted = free and _up_to_date(s, m)
     s.messages.append(Message(
         MessageKind.PRE_VOTE_REPLY, s.id, m.sender, m.term if granted else s.term, reject=not granted,
-    ))  # fmt: skip
+    ))
 
 
 def on_vote(s: State, m: Message) -> None:
@@ -136,7 +136,7 @@ def on_vote(s: State, m: Message) -> None:
         s.elapsed = 0
     s.messages_after_sync.append(Message(
         MessageKind.VOTE_REPLY, s.id, m.sender, s.term, reject=not granted,
-    ))  # fmt: skip
+    ))
 
 
 def _up_to_date(s: State, m: Message) -> bool:
@@ -221,7 +221,7 @@ def _answer_stale(s: State, m: Message) -> None:
     if m.kind in (MessageKind.APPEND, MessageKind.HEARTBEAT, MessageKind.SNAPSHOT):
         s.messages_after_sync.append(Message(
             MessageKind.APPEND_REPLY, s.id, m.sender, s.term, index=m.index, reject=True,
-        ))  # fmt: skip
+        ))
     elif m.kind in (MessageKind.PRE_VOTE, MessageKind.VOTE):
         kind = MessageKind.PRE_VOTE_REPLY if m.kind == MessageKind.PRE_VOTE else MessageKind.VOTE_REPLY
         s.messages_after_sync.append(Message(kind, s.id, m.sender, s.term, reject=True))

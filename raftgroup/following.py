@@ -59,7 +59,7 @@ def on_heartbeat(s: State, m: Message) -> None:
         send(s, Message(
             MessageKind.HEARTBEAT_REPLY, s.id, m.sender, s.term, commit=s.commit, context=m.context,
             hint=m.hint if may_follower_rest(s) else Index(0),
-        ))  # fmt: skip
+        ))
 
 
 def on_snapshot(s: State, m: Message) -> None:
@@ -75,7 +75,7 @@ def acknowledge(s: State) -> None:
     if s.leader != NOBODY:
         s.messages_after_sync.append(Message(
             MessageKind.APPEND_REPLY, s.id, s.leader, s.term, index=s.acknowledge, commit=s.commit,
-        ))  # fmt: skip
+        ))
     s.acknowledge = Index(0)
 
 
@@ -118,4 +118,4 @@ def _refuse(s: State, m: Message) -> None:
     s.messages_after_sync.append(Message(
         MessageKind.APPEND_REPLY, s.id, m.sender, s.term, index=m.index, reject=True, hint=hint,
         log_term=term, commit=s.commit,
-    ))  # fmt: skip
+    ))

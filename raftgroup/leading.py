@@ -76,7 +76,7 @@ def send_entries(s: State, p: Progress) -> None:
         send(s, Message(
             MessageKind.APPEND, s.id, p.id, s.term, index=previous, log_term=term, commit=s.commit,
             entries=entries,
-        ))  # fmt: skip
+        ))
         if p.state == ProgressState.PROBE:
             p.waiting = True
             return
@@ -203,7 +203,7 @@ def _ask_empty(s: State, p: Progress) -> None:
         p.waiting = p.state == ProgressState.PROBE
         send(s, Message(
             MessageKind.APPEND, s.id, p.id, s.term, index=previous, log_term=term, commit=s.commit,
-        ))  # fmt: skip
+        ))
 
 
 def advance_commit(s: State) -> None:
@@ -259,7 +259,7 @@ def _heartbeat(s: State, p: Progress, context: int) -> None:
     may_rest = (
         s.config.rests and p.match == last and s.commit == last and s.transferee == NOBODY
         and s.id in s.voters
-    )  # fmt: skip
+    )
     if may_rest and p.rests_at != last and p.asked_to_rest_at != last:
         p.asked_to_rest_at = last
         needs_no_reply = False  # The sooner the member rests, the sooner the group costs nothing.
@@ -267,7 +267,7 @@ def _heartbeat(s: State, p: Progress, context: int) -> None:
     send(s, Message(
         MessageKind.HEARTBEAT, s.id, p.id, s.term, commit=min(p.match, s.commit), reject=needs_no_reply,
         hint=last if may_rest else Index(0), context=context, clock=s.clock,
-    ))  # fmt: skip
+    ))
 
 
 def tell_commit(s: State) -> None:

@@ -24,7 +24,7 @@ class Log:
 
     __slots__ = (
         "_reader", "_tail", "_tail_bytes", "_tail_bytes_max", "last", "last_term", "offset", "unwritten",
-    )  # fmt: skip
+    )
 
     def __init__(self, reader: LogReader, tail_bytes_max: int) -> None:
         self._reader: Final = reader

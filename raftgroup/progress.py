@@ -28,7 +28,7 @@ class Progress:
     __slots__ = (
         "active", "asked_to_rest_at", "check_window", "context", "heartbeat_match", "id", "match", "next",
         "pending", "rests_at", "state", "waiting", "wants_commit", "window", "window_bytes",
-    )  # fmt: skip
+    )
 
     def __init__(self, replica: ReplicaId, next_index: Index, active: bool) -> None:
         self.id: Final = replica

@@ -96,7 +96,7 @@ class Replica:
     def __init__(
         self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
         applied: Index, config: Config, random: Random, *, unsynced: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Starts as a follower from what is stored. ``applied`` may be ahead of the saved commit index.
         ``unsynced``: the stored state may not be durable yet, as after a snapshot, so nothing leaves before
         the next sync. Raises :class:`InvariantViolation` if the hard state does not fit the log."""
@@ -346,7 +346,7 @@ class Replica:
             [p.pending or p.match for p in s.peers
              if p.id in members and (p.pending or p.state != ProgressState.SNAPSHOT)],
             default=s.log.last,
-        ))  # fmt: skip
+        ))
 
     @property
     def log_memory_bytes(self) -> int:
@@ -390,7 +390,7 @@ class Replica:
             s.messages or s.messages_after_sync or s.acknowledge or s.log.unwritten <= s.log.last
             or _may_hand_out(s) or s.term != s.saved_term or s.vote != s.saved_vote
             or s.reads.joining or s.reads.answered or s.reads.lost
-        )  # fmt: skip
+        )
 
     @property
     def has_work(self) -> bool:
@@ -420,13 +420,13 @@ class Replica:
         if not (
             s.messages or s.messages_after_sync or log.unwritten <= log.last or hands_out
             or s.term != s.saved_term or s.vote != s.saved_vote or reads.answered or reads.lost
-        ):  # fmt: skip
+        ):
             return None
         entries = log.take_unwritten()
         ready = Ready(
             _hard_state(s, entries), entries, s.messages, s.messages_after_sync,
             _committed(s) if hands_out else (), reads.answered, reads.lost,
-        )  # fmt: skip
+        )
         # Hand over empty lists too: later messages belong to the next sync.
         s.messages, s.messages_after_sync, reads.answered, reads.lost = [], [], [], []
         return ready
@@ -439,7 +439,7 @@ class Replica:
             s.id, s.role, s.term, s.vote, s.leader, s.commit, s.applied, s.log.last,
             {p.id: p.match for p in progress},
             tuple(p.id for p in progress if p.state == ProgressState.SNAPSHOT),
-        )  # fmt: skip
+        )
 
 
 def _hard_state(s: State, entries: Sequence[Entry]) -> HardState | None:

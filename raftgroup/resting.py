@@ -26,7 +26,7 @@ def may_follower_rest(s: State) -> bool:
     return (
         s.rest_offer > 0 and s.rest_offer == s.log.last and s.commit == s.log.last
         and s.role == Role.FOLLOWER and hears_leader(s)
-    )  # fmt: skip
+    )
 
 
 def may_leader_rest(s: State, missing: Collection[ReplicaId]) -> bool:

@@ -38,12 +38,12 @@ class State:
         "pending_membership", "prevotes", "progress", "quick_prevotes", "random", "reads", "rest_offer",
         "role", "saved_commit", "saved_term", "saved_vote", "term", "term_unsynced", "timeout",
         "transfer_elapsed", "transfer_term", "transferee", "uncommitted_bytes", "vote", "voters", "votes",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
         applied: Index, config: Config, random: Random, unsynced: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.id: Final = replica_id
         self.config: Final = config
         self.random: Final = random

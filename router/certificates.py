@@ -63,7 +63,7 @@ class Credentials:
         self, files: Tls, *, allows_plaintext: bool = False, accepts_tokens: bool = False,
         protocols: Sequence[str] = (), check: Callable[[Tls], None] | None = None,
         etcd_accepts_tls_1_2: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``allows_plaintext``: whether to connect without TLS to a node that does not use it yet.
         ``accepts_tokens``: whether ``accepting_clients`` lets in programs without a certificate.
         ``protocols``: what they may choose to speak, by the names of ALPN. ``check`` may refuse files by

@@ -64,11 +64,11 @@ def _to(state: State, *kinds: int) -> dict[int, State]:
 _REQUESTS: Final = (
     FrameKind.OPS, FrameKind.MAP_REQUEST, FrameKind.KEEPALIVE, FrameKind.STATUS_REQUEST, FrameKind.WATCH,
     FrameKind.CREDIT, FrameKind.UNWATCH, FrameKind.ADMIN, FrameKind.TRACES,
-)  # fmt: skip
+)
 _REPLIES: Final = (
     FrameKind.ANSWERS, FrameKind.MAP, FrameKind.KEEPALIVE_REPLY, FrameKind.STATUS, FrameKind.LEADERS,
     FrameKind.WATCHING, FrameKind.WATCH_ENDED, FrameKind.EVENTS, FrameKind.MARKS, FrameKind.ADMIN_REPLY,
-)  # fmt: skip
+)
 _REFUSED: Final = _to(State.CLOSED, FrameKind.REFUSED)
 
 TRANSITIONS: Final[dict[tuple[State, Role], dict[int, State]]] = {

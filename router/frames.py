@@ -267,7 +267,7 @@ class AnswerReader:
 
     __slots__ = (
         "_at", "_batch_end", "_left", "_payload", "_result_at", "_run_left", "code", "request", "revision",
-    )  # fmt: skip
+    )
 
     def __init__(self, payload: bytes) -> None:
         self._payload: Final = payload

@@ -120,12 +120,12 @@ class SocketLink:
         "_wait_writable",
         "_writev",
         "queue_bytes_max",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, stream: NetworkStream, transfer: Transfer = SYSTEM, *, queue_bytes_max: int = QUEUE_BYTES_MAX,
         poller: Poller | None = None, start: Callable[[Callable[[], Awaitable[None]]], object] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``transfer`` reads and writes the stream's bytes. A ``poller`` calls back for data that arrives, so
         that no task has to wait for the socket; :meth:`watch` needs one. ``start`` starts a task: with it,
         the link itself starts :meth:`run`, once the socket takes no more."""

@@ -27,7 +27,7 @@ class MemoryLink:
     __slots__ = (
         "_drainer", "_ended", "_finishing", "_inbox", "_inbox_bytes", "_is_taking", "_lost", "_other",
         "_receiver", "_runner", "_watcher", "queue_bytes_max",
-    )  # fmt: skip
+    )
 
     def __init__(self, queue_bytes_max: int) -> None:
         self.queue_bytes_max: Final = queue_bytes_max

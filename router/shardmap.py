@@ -55,7 +55,7 @@ class ShardMap:
         self, version: int, cluster_id: bytes, salt: bytes, nodes: Mapping[NodeId, NodeInfo],
         groups: Mapping[GroupId, GroupInfo], owners: Iterable[int], epochs: Iterable[int],
         leaders: Mapping[GroupId, NodeId] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.version: Final = version
         self.cluster_id: Final = cluster_id
         self.salt: Final = salt
@@ -95,7 +95,7 @@ class ShardMap:
         return ShardMap(
             self.version, self.cluster_id, self.salt, self.nodes, self.groups, self.owners, self.epochs,
             leaders,
-        )  # fmt: skip
+        )
 
     def encode(self) -> bytes:
         """Encodes the map with its leaders. Within one process, equal maps give equal bytes."""
@@ -134,7 +134,7 @@ class ShardMap:
         return (
             self.version, self.cluster_id, self.salt, self.nodes, self.groups, self.owners, self.epochs,
             self.leaders,
-        )  # fmt: skip
+        )
 
     def __repr__(self) -> str:
         return f"<ShardMap {self.version}: {len(self.nodes)} nodes, {len(self.groups)} groups>"

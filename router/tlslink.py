@@ -56,7 +56,7 @@ class TlsTransfer:
 async def secure(
     stream: Any, transfer: Transfer, credentials: Credentials, host: str | None = None, *,
     accepts_tokens: bool = False, is_for_etcd: bool = False,
-) -> TlsTransfer:  # fmt: skip
+) -> TlsTransfer:
     """Shakes hands with the other end of ``stream``; see :class:`TlsSession` for the arguments. Returns what
     a link needs to use it. Raises ``OSError``, with the reason in plain words as ``strerror``, and leaves the
     stream open. May be cancelled."""
@@ -101,7 +101,7 @@ async def accept_secured(
     stream: Any, transfer: Transfer, credentials: Credentials, limit_s: float, *,
     refused: Callable[[str], bytes], check: Callable[[Certificate | None], str | None] | None = None,
     accepts_tokens: bool = False, is_for_etcd: bool = False,
-) -> Transfer:  # fmt: skip
+) -> Transfer:
     """Shakes hands with a program that has connected, within ``limit_s``. Returns what moves the bytes of a
     link. ``check`` says why it refuses a certificate, and ``refused`` makes a frame that tells
     the other end why. See :class:`TlsSession` for the last two arguments. If the connection is refused or
@@ -124,7 +124,7 @@ async def accept_secured(
 async def _accept(
     stream: Any, transfer: Transfer, credentials: Credentials, refused: Callable[[str], bytes],
     check: Callable[[Certificate | None], str | None] | None, accepts_tokens: bool, is_for_etcd: bool,
-) -> Transfer:  # fmt: skip
+) -> Transfer:
     first = await stream.socket.recv(1, trio.socket.MSG_PEEK)
     if first != _HANDSHAKE_RECORD:
         if not first or credentials.allows_plaintext:

@@ -23,7 +23,7 @@ class TlsRecords:
     def __init__(
         self, session: TlsSession, writev: Callable[[int, Sequence[memoryview]], int],
         read: Callable[[int, int], bytes],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``writev`` and ``read`` move the encrypted bytes. The handshake is complete."""
         self._session: Final = session
         self._writev: Final = writev

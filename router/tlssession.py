@@ -27,12 +27,12 @@ class TlsSession:
     __slots__ = (
         "_credentials", "_fault", "_has_ca", "_host", "_incoming", "_is_known", "_outgoing", "_received",
         "_tls", "certificate", "has_ended", "is_open",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, credentials: Credentials, host: str | None, *, accepts_tokens: bool = False,
         is_for_etcd: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``host`` is the host that was dialled, which the certificate must name. None: this is a node that
         was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
         that, too. Then its token must be checked. ``is_for_etcd``: it has dialled a port for etcd."""

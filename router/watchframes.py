@@ -178,7 +178,7 @@ def decode_watch(payload: bytes) -> WatchRequest:
         or type(chosen) is not bytes or len(chosen) > FILTER_BYTES_MAX
         or not _is_number(credit, WATCH_CREDIT_MAX + 1)
         or not _is_number(number, 1 << 16)
-    ):  # fmt: skip
+    ):
         raise malformed(FrameKind.WATCH, items)
     return WatchRequest(*items)
 
@@ -213,7 +213,7 @@ def decode_watch_ended(payload: bytes) -> tuple[int, int, str]:
     if (
         len(items) != 3 or not _is_number(items[0], 1 << 64) or not _is_number(items[1], 256)
         or type(items[2]) is not str
-    ):  # fmt: skip
+    ):
         raise malformed(FrameKind.WATCH_ENDED, items)
     return items[0], items[1], items[2]
 
@@ -241,7 +241,7 @@ def _watermark_of(item: Any) -> Watermark:
         type(item) is not list or not 2 <= len(item) <= 4
         or not all(_is_number(number, 1 << 64) for number in item[:3])
         or (len(item) == 4 and item[3] is not False)
-    ):  # fmt: skip
+    ):
         raise malformed(FrameKind.MARKS, [item])
     return Watermark(*item)
 

@@ -22,7 +22,7 @@ _IP_ADDRESS: Final = 0x87
 _TEXTS: Final = {
     0x0C: "utf-8", 0x12: "ascii", 0x13: "latin-1", 0x14: "latin-1", 0x16: "latin-1", 0x1A: "latin-1",
     0x1C: "utf-32-be", 0x1E: "utf-16-be",
-}  # fmt: skip
+}
 """The encoding of each type of text, as OpenSSL reads it."""
 _COMMON_NAME: Final = b"\x55\x04\x03"
 _ALTERNATIVE_NAMES: Final = b"\x55\x1d\x11"

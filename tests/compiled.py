@@ -21,7 +21,7 @@ _ROOT: Final = Path(__file__).parents[1]
 _OPTIONS: Final = [
     # The checkout comes after the installed packages, and this module checks that.
     "--override-ini=pythonpath=", "-p", "tests.compiled",
-]  # fmt: skip
+]
 
 
 def has_interpreted_tests(file: Path) -> bool:
@@ -71,7 +71,7 @@ def pytest_collection_finish() -> None:
     foreign = [
         file for name, file in modules
         if file is not None and name.startswith("quorate.") and not Path(file).is_relative_to(place)
-    ]  # fmt: skip
+    ]
     if foreign or codec.__file__.endswith(".py"):
         raise pytest.UsageError(f"these are not from the compiled wheel: {foreign or place}")
 

@@ -97,5 +97,5 @@ class _Recorder:
         recorded[command] = {
             file: seconds for file, seconds in sorted(found.items())
             if seconds > 1 and (session.config.rootpath / file).is_file()
-        }  # fmt: skip
+        }
         DURATIONS.write_text(json.dumps(recorded, indent=1) + "\n")

@@ -100,7 +100,7 @@ def _measure_all(arguments: argparse.Namespace) -> Budget:
         machine=describe(arguments.data or Path(gettempdir())),
         command=shlex.join(["python", "-m", "quorate.bench.budget", *sys.argv[1:]]),
         profiler="py-spy" if profiled else "",
-    )  # fmt: skip
+    )
     if arguments.flame is not None:
         arguments.flame.mkdir(parents=True, exist_ok=True)
     with nodes(None, arguments.groups, arguments.nodes, arguments.data, "together") as cluster:
@@ -129,7 +129,7 @@ def _measure_all(arguments: argparse.Namespace) -> Budget:
 def _profile(
     run: Callable[[float, Observer], Load], seconds: float, pids: Sequence[int], format: str, directory: Path,
     callers: int,
-) -> dict[str, Path]:  # fmt: skip
+) -> dict[str, Path]:
     """Repeats a load under py-spy: the client, the leading node and one of the others. Returns their
     files."""
     ending = "svg" if format == "flamegraph" else "txt"
@@ -164,7 +164,7 @@ def _loaded(
             )
             for name, account in accounts.items()
         ],
-    )  # fmt: skip
+    )
 
 
 def _by_leadership(cluster: Nodes) -> list[int]:
@@ -204,7 +204,7 @@ def section(budget: Budget) -> Section:
             f"{format_figure(load.p50_ms)} ms; {load.nodes + 1} processes: {format_figure(load.whole)} µs"
             for load in budget.loads
         ],
-    )  # fmt: skip
+    )
 
 
 def _panels(budget: Budget) -> Iterator[Panel]:

@@ -31,7 +31,7 @@ STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "calls": ("router/", "shards/engine/dispatch", "shards/messages/", "shards/watches/"),
     "rounds": ("shards/",),
     REST: ("bench/",),
-}  # fmt: skip
+}
 """Steps of a write, each with the beginnings of the names of its modules and libraries. The first step
 that fits counts."""
 
@@ -42,7 +42,7 @@ _SYSTEM_CALLS: Final = frozenset({
     "epoll_wait", "epoll_pwait", "epoll_ctl", "pthread_cond_wait", "pthread_cond_timedwait", "sem_wait",
     "sem_clockwait", "read", "readv", "write", "writev", "send", "sendto", "sendmsg", "recv", "recvfrom",
     "recvmsg", "fdatasync", "fsync",
-})  # fmt: skip
+})
 
 
 class CannotProfile(Exception):
@@ -69,7 +69,7 @@ class Profiling:
         self._options: Final = [
             "--native", "--threads", "--duration", f"{max(round(seconds), 1)}", "--rate", f"{RATE}",
             "--format", format,
-        ]  # fmt: skip
+        ]
         self._is_warm = False
         self._running: list[subprocess.Popen[str]] = []
 
@@ -81,7 +81,7 @@ class Profiling:
                 self._running.append(subprocess.Popen(
                     command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
                     text=True,
-                ))  # fmt: skip
+                ))
         self._is_warm = True
 
     def end(self) -> None:

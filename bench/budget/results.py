@@ -42,7 +42,7 @@ def add(accounts: Iterable[Account], factor: float = 1.0) -> Account:
     known = list(accounts)
     return Account(**{
         name: factor * sum(getattr(one, name) for one in known) for name in Account.__struct_fields__
-    })  # fmt: skip
+    })
 
 
 def between(pid: int, before: Mapping[int, ThreadTimes], after: Mapping[int, ThreadTimes]) -> Account:

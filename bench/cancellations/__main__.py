@@ -64,7 +64,7 @@ class Cancellations:
     def __init__(
         self, client: Openers, other: Openers, count: int, dice: random.Random, name: str,
         loop: str = LOOPS[0], lose: Callable[[], None] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._other: Final = other
         self._count: Final = count
         self._dice: Final = dice
@@ -191,7 +191,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         tally = anyio.run(
             cancel_randomly, options.url, options.count, options.seed, options.loop, options.lose_sessions,
             backend=options.loop,
-        )  # fmt: skip
+        )
     except HistoryViolation as violation:
         print(f"violation: {violation}", file=sys.stderr)
         return 1

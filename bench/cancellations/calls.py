@@ -136,7 +136,7 @@ def guards(stage: Stage) -> list[Target]:
               partial(other_permits.try_acquire, PERMITS)),
         Guard(stage, {"read": prices.read().acquire, "write": prices.write().acquire}, other_prices.write(),
               other_prices.write().try_acquire),
-    ]  # fmt: skip
+    ]
 
 
 def _locks(client: Openers, *names: str) -> Locks:
@@ -197,7 +197,7 @@ class Tasks(Target):
         self.calls = {
             "take a task": mine.take, "next task": self._next, "try to take a task": mine.try_take,
             "take tasks": partial(mine.take_many, TASKS - 1),
-        }  # fmt: skip
+        }
         self._work: Final = mine.work(TASKS)
         self._tasks: Final = stage.other.work_queue(stage.name + " work")
 

@@ -294,7 +294,7 @@ class Asyncio(Loops):
 
 PROGRAMS: Final[dict[str, type[Threads | Trio | Asyncio]]] = {
     "threads": Threads, "trio": Trio, "asyncio": Asyncio
-}  # fmt: skip
+}
 
 
 def interrupt_randomly(url: str, interruptions: int, seed: int, style: str) -> tuple[Counter[str], int]:

@@ -53,7 +53,7 @@ class Supply:
         self._errors: list[BaseException] = []
         self._threads: Final = [threading.Thread(target=self._work, args=(step,)) for step in (
             self._supply, self._move
-        )]  # fmt: skip
+        )]
 
     def __enter__(self) -> Supply:
         client, name = self._client, self.name

@@ -34,7 +34,7 @@ def run(arguments: argparse.Namespace) -> None:
             installed = cluster.run(catch_up, cluster, UNDER_WAY)
             print(f"while it catches up: {beside.take()}", flush=True)
             print(f"ready after {ready_s:.1f} s, caught up after {time.monotonic() - began:.1f} s "
-                  f"with {installed} snapshots", flush=True)  # fmt: skip
+                  f"with {installed} snapshots", flush=True)
             print(f"afterwards: {beside.measure(arguments.seconds)}", flush=True)
         missing = cluster.run(compare_hashes, others)
         print(f"{missing} replicas did not send their hashes" if missing else "hashes are equal", flush=True)

@@ -19,12 +19,12 @@ class Call:
     __slots__ = (
         "args", "end_line", "end_us", "error", "extra", "kind", "line", "name", "op", "outcome", "position",
         "process", "read", "result", "start_us",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, process: str, start_us: int, kind: str, name: str, op: str, args: list[Any],
         read: str = READS[0], extra: Mapping[str, Any] | None = None, line: int = 0,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.process: Final = process
         self.start_us: Final = start_us
         self.kind: Final = kind

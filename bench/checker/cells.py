@@ -173,7 +173,7 @@ def put(call: Call, value: Any) -> Effect:
 def _conditional(
     call: Call, condition: Step, step: Step, gives: str, wants: frozenset[Any] | None,
     otherwise: Step | None = None,
-) -> Effect:  # fmt: skip
+) -> Effect:
     """A conditional change that returns whether it was made. ``otherwise``: the step if it was not."""
     if not call.is_unknown and not truth(call):
         return Effect(otherwise or _not(condition), changes=False)

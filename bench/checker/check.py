@@ -79,7 +79,7 @@ class Verdict:
 def check(
     history: History, *, seconds: float = SECONDS, memory_mb: float = MEMORY_MB,
     progress: Callable[[int, int], object] = lambda done, of: None,
-) -> Verdict:  # fmt: skip
+) -> Verdict:
     """Judges a history. ``seconds`` limits all searches together, ``memory_mb`` each of them. ``progress`` is
     called after each part with the numbers of judged calls and of all. Raises HistoryFormatError if a result
     does not fit its operation."""
@@ -108,17 +108,17 @@ def _check(
         Judgement("reads", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.read,
                   window=one.window)
         for one in reads
-    ]  # fmt: skip
+    ]
     judgements += [
         Judgement("watch", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.call,
                   window=one.window)
         for one in check_watches(history.calls)
-    ]  # fmt: skip
+    ]
     judgements += [
         Judgement("promise", one.title, VIOLATION if one.reason else VALID, one.judged, one.reason, one.call,
                   window=list(one.window))
         for one in check_promises(history.calls)
-    ]  # fmt: skip
+    ]
     return Verdict(judgements, len(history.calls), unjudged)
 
 
@@ -137,7 +137,7 @@ def _judge(part: Part, until: float, memory_mb: float) -> Judgement:
     judged = Judgement(
         "linearizable", part.title, VALID, len(part.calls), order=order, seconds=monotonic() - begun,
         configurations=found.configurations,
-    )  # fmt: skip
+    )
     if found.undecided is not None:
         bounds = f"{len(order)} of {len(part.calls)} calls in order, {found.configurations} configurations"
         return replace(judged, outcome=UNDECIDED, reason=f"{found.undecided}: {bounds}")
@@ -148,7 +148,7 @@ def _judge(part: Part, until: float, memory_mb: float) -> Judgement:
     return replace(
         judged, outcome=VIOLATION, reason=reason, blocked=blocked, window=_window(part, order, blocked),
         states=trail(part, [move.call for move in found.order]),
-    )  # fmt: skip
+    )
 
 
 def _behind(order: list[Call]) -> str:
@@ -172,11 +172,11 @@ def _window(part: Part, order: list[Call], blocked: Call) -> list[Call]:
     want(changes[-2:])
     want([call for call in part.calls if call.args and blocked.result in call.args and call.line < end][-3:])
     want([call for call in part.calls if call is not blocked and call.result == blocked.result
-          and call.result is not None and call.line < end][-3:])  # fmt: skip
+          and call.result is not None and call.line < end][-3:])
     want(order[-6:])
     overlapping = [
         call for call in part.calls
         if call.line < end and (call.is_unknown or (call.end_line or end) > blocked.line)
-    ]  # fmt: skip
+    ]
     want(overlapping[-12:])
     return [wanted[line] for line in sorted(wanted)]

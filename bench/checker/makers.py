@@ -39,7 +39,7 @@ class _Bound(NamedTuple):
 def conflict(
     events: Sequence[Event], known: Mapping[int, int], placed: Mapping[tuple[int, str], Change],
     unplaced: Mapping[str, Sequence[Change]],
-) -> Conflict | None:  # fmt: skip
+) -> Conflict | None:
     """The conflict among the events of one partition, or None.
 
     ``events`` has each event once, in the order of revisions. ``known``: by the line of an event's call, the
@@ -73,7 +73,7 @@ def conflict(
             left = _left_over(alike, [one.call for one in of_key if one.may_be(value)], lows, highs)
             if left is not None:
                 return Conflict(f"got {left}, but all calls that can have written it caused other events",
-                                [left.call])  # fmt: skip
+                                [left.call])
     return None
 
 
@@ -95,7 +95,7 @@ def _bound(
 def _narrowed(
     events: Sequence[Event], known: Mapping[int, int], begins: Mapping[int, _Bound],
     ends: Mapping[int, _Bound],
-) -> tuple[dict[int, _Bound], dict[int, _Bound]]:  # fmt: skip
+) -> tuple[dict[int, _Bound], dict[int, _Bound]]:
     """The lines between which each event happened, given the order of events."""
     lows: dict[int, _Bound] = {}
     highs: dict[int, _Bound] = {}

@@ -142,7 +142,7 @@ def looks(is_true: Callable[[State], bool], *wants: Hashable) -> Effect:
     return Effect(
         lambda state: (state,) if is_true(state) else (), None, wanting(*wants) if wants else None,
         changes=False,
-    )  # fmt: skip
+    )
 
 
 def revised(change: Callable[[Any], Any], position: int | None) -> Step:

@@ -29,10 +29,10 @@ QUERIES: Final = {
     "first": Shape(0, 0, True), "last": Shape(0, 0, True), "floor": Shape(1, 1, True),
     "ceiling": Shape(1, 1, True), "lower": Shape(1, 1, True), "higher": Shape(1, 1, True),
     "contains": Shape(1, 1, True), "size": Shape(0, 0, True),
-}  # fmt: skip
+}
 CHANGES: Final = {
     "pop_first": Shape(0, 0), "pop_last": Shape(0, 0), "remove": Shape(1, 1), "clear": Shape(0, 0),
-}  # fmt: skip
+}
 
 
 class OrderModel(Model):
@@ -100,7 +100,7 @@ class OrderModel(Model):
                 "ceiling": bisect_left(entries, key, key=_first),
                 "lower": bisect_left(entries, key, key=_first) - 1,
                 "higher": bisect_right(entries, key, key=_first),
-            }[call.op]  # fmt: skip
+            }[call.op]
             return (self._shown(entries[at]) if 0 <= at < len(entries) else NULL) == returned
 
         return looks(agrees)

@@ -274,7 +274,7 @@ class _Acknowledged:
 def _wrong(
     read: Call, found: list[_Change], session: _Floor | None, acknowledged: _Acknowledged,
     by_value: dict[str | None, list[_Change]],
-) -> tuple[str, list[Call]]:  # fmt: skip
+) -> tuple[str, list[Call]]:
     """The violation of a read, and the calls that show it."""
     if None in by_value:
         found = [*found, *by_value[None]]

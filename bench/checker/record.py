@@ -62,7 +62,7 @@ class Recorder:
     def invoke(
         self, process: str, kind: str, name: str, op: str, args: Iterable[Any] = (), *,
         read: str | None = None, **extra: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Records that a process begins a call."""
         given = list(args)
         wrong = call_error(kind, op, given, read) or self._wrong(process)

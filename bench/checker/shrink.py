@@ -31,7 +31,7 @@ def opened(call: Call) -> Call:
     return Call(
         call.process, call.start_us, call.kind, call.name, call.op, call.args, call.read, call.extra,
         call.line,
-    )  # fmt: skip
+    )
 
 
 def first_wrong(part: Part, judge: Callable[[Part], Found]) -> tuple[Call, Found] | None:

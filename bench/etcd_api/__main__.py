@@ -39,7 +39,7 @@ def _arguments() -> argparse.Namespace:
     parser.add_argument(
         "--only", nargs="+", choices=(*_PARTS, *TRIALS), default=_PARTS, metavar="NAME",
         help=f"only these parts ({', '.join(_PARTS)}) or trials ({', '.join(TRIALS)})",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "--members", type=int, choices=(1, 3), default=1, help="of each system; outages always have 3"
     )

@@ -93,7 +93,7 @@ def _transactions() -> Iterator[Request]:
         {"key": b"a", "target": 3, "result": 2, "value": b"2"},
         {"key": b"a", "range_end": b"c", "target": 2, "result": 1, "mod_revision": 1},
         {"key": b"x", "range_end": b"y", "target": 2, "result": 1, "mod_revision": 1},
-    ):  # fmt: skip
+    ):
         yield _txn(compare=[compare])
 
 

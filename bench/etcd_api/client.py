@@ -88,7 +88,7 @@ class Connection:
             (":method", "POST"), (":scheme", "http"), (":path", path), (":authority", self._authority),
             ("content-type", "application/grpc"), ("te", "trailers"),
             *([("token", self._token)] if self._token else ()), *(metadata or {}).items(),
-        ])  # fmt: skip
+        ])
         begun = self._streams[stream] = Stream(self, stream)
         return begun
 

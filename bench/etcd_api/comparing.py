@@ -38,7 +38,7 @@ def plain(message: Any) -> Any:
     if isinstance(message, dict):
         return {
             name: plain(value) for name, value in message.items() if name not in _UNDEFINED and value
-        }  # fmt: skip
+        }
     return [plain(one) for one in message] if isinstance(message, list) else message
 
 

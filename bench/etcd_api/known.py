@@ -41,7 +41,7 @@ KNOWN: Final = (
     ),
     Known("a leader that froze", "majority_away", "the renewed lease lives", lambda one: one.got is True),
     Known("users and roles", "logins", "watch without a token", lambda one: one.got["stream"] == _NO_USER),
-)  # fmt: skip
+)
 
 
 def row_of(mismatch: Mismatch) -> str | None:

@@ -33,4 +33,4 @@ def load(path: Path) -> Recording:
     return Recording(
         seed, [Exchanged(Request(*request), revision, answer) for request, revision, answer in exchanges],
         [Result(*result) for result in results],
-    )  # fmt: skip
+    )

@@ -95,7 +95,7 @@ class Requests:
         return {
             "key": self._key(), "value": self._value(), "lease": self._lease(), "prev_kv": self._is(0.4),
             "ignore_value": self._is(0.08), "ignore_lease": self._is(0.08),
-        }  # fmt: skip
+        }
 
     def _value(self) -> bytes:
         return self._random.choice((b"", b"1", b"2", b"10", b"x" * 300))
@@ -111,7 +111,7 @@ class Requests:
         message: Fields = {
             "key": self._key(), "range_end": self._end(), "limit": random.choice((0, 0, 1, 2, 3, 100)),
             "serializable": self._is(0.2), "keys_only": self._is(0.2), "count_only": self._is(0.1),
-        }  # fmt: skip
+        }
         if self._is(0.3):
             message["revision"] = self._revision()
         if self._is(0.3):
@@ -144,7 +144,7 @@ class Requests:
             "compare": [self._compare() for _ in range(random.choice((0, 1, 1, 2)))],
             "success": [self._operation(depth) for _ in range(random.choice((0, 1, 1, 2, 3)))],
             "failure": [self._operation(depth) for _ in range(random.choice((0, 1, 2)))],
-        }  # fmt: skip
+        }
 
     def _operation(self, depth: int) -> Fields:
         kinds = ("put", "put", "range", "delete_range", "txn")[: 5 if depth < DEPTH_MAX else 4]
@@ -160,4 +160,4 @@ class Requests:
             "key": self._key(), "range_end": self._end(), "prev_kv": self._is(0.5),
             "start_revision": self._random.randint(max(1, oldest - 2), self.revision),
             "filters": self._random.choice(([], [], [0], [1])),
-        }  # fmt: skip
+        }

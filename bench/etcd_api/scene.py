@@ -25,11 +25,11 @@ _SERVICES: Final = {
     "Lease": ("LeaseGrant", "LeaseRevoke", "LeaseTimeToLive", "LeaseLeases", "LeaseKeepAlive"),
     "Watch": ("Watch",), "Maintenance": ("Status", "Alarm"), "Cluster": ("MemberList",),
     "Auth": ("Authenticate",),
-}  # fmt: skip
+}
 PATHS: Final = {
     **{name: f"/etcdserverpb.{service}/{name}" for service, names in _SERVICES.items() for name in names},
     "Lock": "/v3lockpb.Lock/Lock", "Unlock": "/v3lockpb.Lock/Unlock",
-}  # fmt: skip
+}
 _FILL_BYTES: Final = 1 << 20
 _SHOWN: Final = 4
 """Longer lists are summarized."""

@@ -65,7 +65,7 @@ def large_ranges(scene: Scene) -> Observations:
         "by value": {"sort_order": _DESCEND, "sort_target": _BY_VALUE, "limit": 7},
         "changed": {"min_mod_revision": filled + 1, "limit": 99},
         "unchanged": {"max_mod_revision": filled, "keys_only": True},
-    }  # fmt: skip
+    }
     for name, more in options.items():
         yield name, scene.see("Range", **scene.all, **more)
     yield "pages", _pages(scene, scene.pick("page", 100, 500, 1000))
@@ -100,7 +100,7 @@ def read_then_remove(scene: Scene) -> Observations:
     forms = {
         "flat": [read, remove, read], "previous": [step("delete_range", **scene.all, prev_kv=True), read],
         "nested": [step("txn", success=[read]), step("txn", success=[remove, read])],
-    }  # fmt: skip
+    }
     steps = forms[scene.pick("form", *forms)]
     yield "transaction", scene.see("Txn", success=steps)
     yield "afterwards", scene.see("Range", **scene.all)
@@ -118,7 +118,7 @@ def read_change_read(scene: Scene) -> Observations:
         step("delete_range", **scene.keys(count // 2, count - 2)), read,
         step("range", **scene.all, count_only=True),
         step("range", **scene.all, sort_order=_DESCEND, limit=count // 2),
-    ]  # fmt: skip
+    ]
     yield "transaction", scene.see("Txn", success=steps)
     yield "afterwards", scene.see("Range", **scene.all)
 
@@ -134,7 +134,7 @@ def overlapping_steps(scene: Scene) -> Observations:
         step("txn", success=puts), step("txn", success=[step("delete_range", key=scene.key(7))]),
         step("txn", success=[step("delete_range", **scene.keys(3, count - 9), prev_kv=True)]),
         step("range", **scene.all), step("txn", success=[step("delete_range", **scene.all, prev_kv=True)]),
-    ]  # fmt: skip
+    ]
     yield "transaction", scene.see("Txn", success=steps)
     watches.reach(scene.do("Txn", success=puts).header.revision)
     for number, name in enumerate(("all keys", "an early key", "a middle key"), 1):
@@ -154,7 +154,7 @@ def random_transactions(scene: Scene) -> Observations:
         options: list[Fields] = [
             {}, {"keys_only": True}, {"count_only": True}, {"sort_order": _DESCEND},
             {"revision": random.choice(revisions)}, {"min_mod_revision": random.choice(revisions)},
-        ]  # fmt: skip
+        ]
         return {**some_keys(1), **random.choice(options), "limit": random.choice((0, 0, 1, count // 3))}
 
     def branch(depth: int) -> list[Fields]:
@@ -273,4 +273,4 @@ def watch_from_compaction(scene: Scene) -> Observations:
 TRIALS: Final = (
     large_values, long_keys, large_ranges, read_then_remove, read_change_read, overlapping_steps,
     random_transactions, many_steps, large_lease, removals_in_a_row, fragments, watch_from_compaction,
-)  # fmt: skip
+)

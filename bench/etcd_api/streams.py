@@ -74,7 +74,7 @@ class Watches(_Stream):
             "count": sum(len(watch.events) for watch in watches),
             "ends": digest([watch.end for watch in watches if watch.end is not None]),
             "flaws": sorted({flaw for watch in watches for flaw in watch.flaws}), "stream": self.state(),
-        }  # fmt: skip
+        }
 
     def events(self, number: int) -> Sequence[Any]:
         """The events of a watch so far: each has its type, its entry and the previous one."""

@@ -100,7 +100,7 @@ class Quorate(System):
             *self._quorate(), "serve", "--name", self._names[number], "--data", str(data), "--groups", "1",
             "--listen", f"127.0.0.1:{self._own[number]}", "--etcd", self.addresses[number],
             "--cluster", ",".join(founders), "--log-level", "warning",
-        ]  # fmt: skip
+        ]
 
     def require_logins(self) -> str:
         file = self._directory / "token"
@@ -114,6 +114,6 @@ class Quorate(System):
         done = subprocess.run(
             [*self._quorate(), *words], env=settings, stdin=subprocess.DEVNULL, capture_output=True,
             text=True, check=False,
-        )  # fmt: skip
+        )
         if done.returncode:
             raise RuntimeError(f"`quorate {' '.join(words)}` failed: {done.stderr.strip()}")

@@ -14,7 +14,7 @@ from quorate.bench.etcd_api.systems import System
 Trial = Callable[[Scene], Observations]
 AXES: Final[dict[str, tuple[Trial, ...]]] = {
     "size": size.TRIALS, "crowd": crowd.TRIALS, "operating": operating.TRIALS,
-}  # fmt: skip
+}
 """The trials that need only the address of a member."""
 TRIALS: Final = {trial.__name__: trial for trials in AXES.values() for trial in trials}
 BREAK: Final = "broke off"

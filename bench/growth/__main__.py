@@ -30,7 +30,7 @@ SECTIONS: Final[dict[str, Callable[[Options], Iterator[object]]]] = {
     "state": state.measure, "bytes": written.measure, "snapshot": written.measure_snapshot,
     "compaction": loads.measure_compaction, "load": loads.measure_rates, "idle": loads.measure_idle,
     "size": size.measure,
-}  # fmt: skip
+}
 """Each yields the items of the field of :class:`Growth` with its name."""
 
 
@@ -56,7 +56,7 @@ def _measure(options: Options) -> tuple[Growth, int]:
         began=datetime.now(UTC).isoformat(timespec="seconds"), product=product(),
         command=shlex.join(["python", "-m", "quorate.bench.growth", *sys.argv[1:]]),
         machine=describe(options.data or Path(gettempdir())),
-    )  # fmt: skip
+    )
     code = 0
     for name in options.only:
         try:

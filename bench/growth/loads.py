@@ -80,7 +80,7 @@ def measure_idle(options: Options) -> Iterator[Idle]:
                 groups=groups, seconds=took, resident_mb=resident,
                 cpu_percent=[100 * (end - start) / took for start, end in zip(before, after, strict=True)],
                 founded_seconds=founded, restart_seconds=cluster.serve(last),
-            )  # fmt: skip
+            )
 
 
 # --- Over time, while RocksDB compacts ----------------------------------------------------------------
@@ -138,7 +138,7 @@ def measure_compaction(options: Options) -> Iterator[Compactions]:
         callers=CALLERS, value_bytes=shape.value_bytes, keys=shape.keys, nodes=options.nodes,
         seconds=[_second(windows.took[at], at, began, found) for at in range(seconds)],
         jobs=len(compacted), compacted_bytes=sum(job.written_bytes for job in compacted),
-    )  # fmt: skip
+    )
 
 
 def _second(took: array[float], at: int, began: float, found: Sequence[Sequence[Job]]) -> Second:

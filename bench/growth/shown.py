@@ -67,7 +67,7 @@ def _state(found: Sequence[State]) -> Section:
         row = [
             f"{one.entries:,}", f"{one.value_bytes:,}", figure(one.state_mb), figure(one.written_s),
             figure(one.disk_mb), figure(one.peak_mb), figure(one.resident_mb),
-        ]  # fmt: skip
+        ]
         for again in one.restarts:
             row += [figure(again.ready_s), figure(again.resident_mb), figure(again.read_mb)]
         rows.append(row)
@@ -76,14 +76,14 @@ def _state(found: Sequence[State]) -> Section:
     legend = [
         (number * len(kinds) + at, f"{kind}, {size:,} B each")
         for number, size in enumerate(sizes) for at, kind in enumerate(kinds)
-    ]  # fmt: skip
+    ]
     return Section(
         name="state", title="Restart and memory against the size of the state",
         about="One node with values that cannot be compressed. Ready: from the start of the process until it "
         "serves, with its files still in the machine's cache. Memory: resident memory of the node.",
         head=head, rows=rows, legend=legend if len(found) > 1 else (),
         panels=list(_state_panels(found)) if len(found) > 1 else (),
-    )  # fmt: skip
+    )
 
 
 def _state_panels(found: Sequence[State]) -> Iterator[Panel]:
@@ -113,7 +113,7 @@ def _state_panels(found: Sequence[State]) -> Iterator[Panel]:
          line(loaded, lambda state: state.state_mb / state.written_s)),
         ("On disk", "in multiples of the values", "times",
          line(loaded, lambda state: state.disk_mb / state.state_mb)),
-    ):  # fmt: skip
+    ):
         yield Panel(title, about, curves(title, x, Axis(unit), lines))
 
 
@@ -124,7 +124,7 @@ def _bytes(found: Sequence[Written]) -> Section:
     head = [
         "value", "puts/s", "WAL bytes/put", "WAL ×", "flushed ×", "compacted ×", "all three ×",
         "as the kernel counts ×",
-    ]  # fmt: skip
+    ]
     rows, drawn, notes = [], [], []
     for one in found:
         parts = [one.times(part) for part in (one.wal_bytes, one.flushed_bytes, one.compacted_bytes)]
@@ -133,7 +133,7 @@ def _bytes(found: Sequence[Written]) -> Section:
             f"{one.value_bytes:,} B", f"{one.puts / one.seconds:,.0f}",
             f"{one.wal_bytes / one.puts / one.nodes:,.0f}", *map(figure, parts), figure(sum(parts)),
             kernel,
-        ))  # fmt: skip
+        ))
         drawn.append(Bar(f"{one.value_bytes:,} B", 0, parts, colours=(0, 1, 2)))
         if one.value_bytes == 128:
             verdict = "met" if parts[0] <= WAL_TIMES_MAX else "not yet"
@@ -148,7 +148,7 @@ def _bytes(found: Sequence[Written]) -> Section:
         "tables that RocksDB wrote meanwhile. The kernel counts whole pages, also for small synced appends.",
         head=head, rows=rows, notes=notes, legend=[(0, "write-ahead log"), (1, "flushed"), (2, "compacted")],
         panels=[Panel("Bytes for each put and node", "in multiples of the value", svg)],
-    )  # fmt: skip
+    )
 
 
 def _snapshot(found: Sequence[CaughtUp]) -> Section:
@@ -164,15 +164,15 @@ def _snapshot(found: Sequence[CaughtUp]) -> Section:
             *each(one, one.kernel_bytes),
         )
         for one in found
-    ]  # fmt: skip
+    ]
     head = ["missed", "keys", "groups", "snapshots", "caught up in s",
-            "received MB", "× the missed values", "written MB", "× the missed values"]  # fmt: skip
+            "received MB", "× the missed values", "written MB", "× the missed values"]
     return Section(
         name="snapshot", title="A node that was away catches up",
         about="One of three nodes is stopped, values are put, and it is started again. What its connections "
         "received, and what it wrote to files, until it had caught up.",
         head=head, rows=rows,
-    )  # fmt: skip
+    )
 
 
 # --- Compaction --------------------------------------------------------------------------------------
@@ -190,14 +190,14 @@ def _compaction(found: Compactions) -> Section:
             figure(max(one.p99_ms for one in ones)),
         )
         for name, ones in kinds.items() if ones
-    ]  # fmt: skip
+    ]
     marks = [(float(at), at + 1.0) for at, one in enumerate(found.seconds) if one.compacting]
     x = Axis("seconds")
     panels = []
     for name, unit, values in (
         ("Throughput", "writes a second", [float(one.operations) for one in found.seconds]),
         ("p99", "ms", [one.p99_ms for one in found.seconds]),
-    ):  # fmt: skip
+    ):
         line = _line(0, [(at + 0.5, value) for at, value in enumerate(values)])
         svg = curves(f"{name} over time", x, Axis(unit), [line], marks)
         panels.append(Panel(f"{name} over time", "shaded: a compaction ran on a node", svg))
@@ -207,7 +207,7 @@ def _compaction(found: Compactions) -> Section:
         f"{found.nodes} nodes. {found.jobs} compactions wrote {_mb(found.compacted_bytes)} MB.",
         head=["seconds with", "number", "median writes/s", "least", "median p99 ms", "longest p99 ms"],
         rows=rows, panels=panels,
-    )  # fmt: skip
+    )
 
 
 # --- Load and idle -----------------------------------------------------------------------------------
@@ -222,7 +222,7 @@ def _load(found: Sequence[AtRate]) -> Section:
         rows.append((
             name, f"{one.measurement.rate:,.0f}", figure(load.p50_ms), figure(load.p99_ms), p999,
             figure(load.longest_ms), f"{load.extra.get('given_up_calls', 0.0):,.0f}", f"{load.errors:,}",
-        ))  # fmt: skip
+        ))
         histograms.append((number, distribution([one.measurement])))
         legend.append((number, name))
     return Section(
@@ -231,7 +231,7 @@ def _load(found: Sequence[AtRate]) -> Section:
         "latencies count from when a call was due.",
         head=["load", "writes/s", "p50 ms", "p99 ms", "p99.9 ms", "longest ms", "given up", "errors"],
         rows=rows, panels=list(distribution_panel("all loads", histograms)), legend=legend,
-    )  # fmt: skip
+    )
 
 
 def _idle(found: Sequence[Idle]) -> Section:
@@ -243,17 +243,17 @@ def _idle(found: Sequence[Idle]) -> Section:
             figure(one.founded_seconds), figure(one.restart_seconds),
         )
         for one in found
-    ]  # fmt: skip
+    ]
     head = [
         "groups", "nodes", "seconds", "most MB", "median MB", "most CPU %", "median CPU %", "founding s",
         "restart s",
-    ]  # fmt: skip
+    ]
     return Section(
         name="idle", title="Idle nodes",
         about="Resident memory, processor time as a part of one core, and the time until new nodes serve, and"
         " one that starts again.",
         head=head, rows=rows,
-    )  # fmt: skip
+    )
 
 
 # --- Ten times the usual size ------------------------------------------------------------------------
@@ -273,4 +273,4 @@ def _size(found: Sequence[Sized]) -> Section:
         "two maps, a list of a million elements and 10,000 other primitives, written while one node was "
         "away. A few callers write to a small map meanwhile.",
         head=["", *(f"scale {scale:g}" for scale in scales)], rows=rows,
-    )  # fmt: skip
+    )

@@ -117,7 +117,7 @@ class _Sizing:
             ("entries read all over", lambda url: read_samples(url, self._entries // len(MAPS), MAPS[0])),
             ("middle of the list read", self._get_middle), ("names listed", _list_names),
             ("hashes of all replicas", _compare),
-        ):  # fmt: skip
+        ):
             yield name, "s", self._timed(cluster, work, STAYED[:1])
 
     def _timed(
@@ -202,7 +202,7 @@ async def _make(client: Client, name: str, number: int) -> None:
         client.counter(name).increment, lambda: client.map(name).put("key", number),
         lambda: client.value(name).set(number), lambda: client.queue(name).offer(number),
         lambda: client.set(name).add(number), lambda: client.list(name).append(number),
-    )  # fmt: skip
+    )
     await makes[number % len(makes)]()
 
 

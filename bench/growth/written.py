@@ -81,7 +81,7 @@ def measure(options: Options) -> Iterator[Written]:
             wal_bytes=observer.wal_bytes, kernel_bytes=observer.kernel_bytes,
             flushed_bytes=sum(job.written_bytes for job in tables if job.kind == "flush"),
             compacted_bytes=sum(job.written_bytes for job in tables if job.kind == "compaction"),
-        )  # fmt: skip
+        )
         say(f"bytes: {found.puts:,} puts, write-ahead log {found.times(found.wal_bytes):.2f} × the value")
         yield found
 
@@ -100,7 +100,7 @@ def measure_snapshot(options: Options) -> Iterator[CaughtUp]:
         found = CaughtUp(
             value_bytes=value_bytes, puts=puts, keys=keys, groups=groups, snapshots=installed, seconds=took,
             received_bytes=received_bytes(pid), kernel_bytes=spent(pid).written_bytes,
-        )  # fmt: skip
+        )
     say(f"snapshot: caught up after {took:.1f} s with {installed} snapshots")
     yield found
 

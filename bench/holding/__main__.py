@@ -30,7 +30,7 @@ def _command(url: str, *words: str) -> None:
     done = subprocess.run(
         [sys.executable, "-P", "-m", "quorate", "--url", url, *words], capture_output=True, text=True,
         check=False,
-    )  # fmt: skip
+    )
     if done.returncode:
         raise RuntimeError(f"quorate {' '.join(words)}: {done.stderr[-300:]}")
 

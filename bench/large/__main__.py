@@ -130,7 +130,7 @@ def main(given: Sequence[str] | None = None) -> int:
     encoded, encoding = _timed(state.shard_map.with_leaders(leaders).encode)
     _, decoding = _timed(lambda: ShardMap.decode(encoded))
     print(f"shard map           {len(encoded):,} bytes; {1000 * encoding:.0f} ms to encode, "
-          f"{1000 * decoding:.0f} ms to decode")  # fmt: skip
+          f"{1000 * decoding:.0f} ms to decode")
     _lose_zone(state)
     return 0
 

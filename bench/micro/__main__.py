@@ -53,7 +53,7 @@ def instructions(steps: Sequence[str]) -> list[float]:
         "valgrind", "--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null",
         sys.executable, *(["-P"] if sys.flags.safe_path else []), "-m", "quorate.bench.micro", "--forks",
         *(f"--only={step}" for step in steps),
-    ]  # fmt: skip
+    ]
     environment = {**os.environ, "PYTHONHASHSEED": "0"}
     done = subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
     counts = [int(found.replace(",", "")) for found in _EXECUTED.findall(done.stderr)]
@@ -122,7 +122,7 @@ def main() -> None:
     costs = (
         [f"{count:,.0f}" for count in instructions(steps)] if arguments.instructions
         else [f"{microseconds(step, arguments.count, arguments.repeats):.2f}" for step in steps]
-    )  # fmt: skip
+    )
     for step, cost in zip(steps, costs, strict=True):
         shown.add_row(step, cost)
     Console().print(shown)

@@ -33,7 +33,7 @@ NODES: Final = (NodeId(1), NodeId(2), NodeId(3))
 FOUNDING: Final = Founding(
     tuple(NodeInfo(node, f"n{node}", ADDRESS, ADDRESS, bytes((node,)) * 16) for node in NODES),
     GROUPS, len(NODES), together=True, level=LEVEL,
-)  # fmt: skip
+)
 TURN_MS: Final = 3
 TURNS_MAX: Final = 5_000
 """After so many turns the preparation has failed."""
@@ -69,7 +69,7 @@ def _engine(node: NodeId, store: Store, clock: ManualClock) -> Engine:
     engine = Engine(
         node=node, boot_id=_boot(node), store=store, clock=clock, random=Random(node),
         settings=EngineSettings(flush_interval_ms=1 << 40, flush_bytes=1 << 40),
-    )  # fmt: skip
+    )
     engine.start()
     engine.form(FOUNDING)
     return engine
@@ -237,5 +237,5 @@ def _rounds(node: NodeId, size: int) -> Callable[[int], Sample]:
 ROUNDS: Final[Mapping[str, Callable[[int], Sample]]] = {
     f"entry of {size} in a round of {GROUPS}, {who}": _rounds(node, size)
     for size in (1, 4) for who, node in (("leader", NODES[0]), ("follower", NODES[1]))
-}  # fmt: skip
+}
 """Functions that prepare a step for a number of entries."""

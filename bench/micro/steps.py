@@ -170,7 +170,7 @@ class Session:
             records.append(encode_batch(CommandBatch(
                 SESSION_ID, self.number, self._slot, 1, first, max(0, first - IN_FLIGHT), self.map, 0,
                 Map.TYPE, Op.PUT, (), args, [value] * len(args),
-            )))  # fmt: skip
+            )))
         return records
 
     def gets(self, count: int) -> list[bytes]:
@@ -180,7 +180,7 @@ class Session:
                 self._slot, 1, self.map, 0, Map.TYPE, QueryOp.GET, Read.LINEARIZABLE, 0,
                 [encode_key(f"key{n % KEYS:06}")], b"",
             )) for n in range(count)
-        ]  # fmt: skip
+        ]
 
     def increments(self, count: int) -> list[bytes]:
         """Increments of a counter."""
@@ -454,7 +454,7 @@ class SingleNode:
         self.engine: Final = Engine(
             node=node.id, boot_id=bytes(16), store=SimStore(self._disk), clock=self, random=Random(1),
             settings=EngineSettings(flush_interval_ms=1 << 40, flush_bytes=1 << 40),
-        )  # fmt: skip
+        )
         self.engine.start()
         self.engine.form(Founding((node,), 1, 1, level=LEVEL))
         self.engine.client_opened(1, Caller("bench"))

@@ -45,7 +45,7 @@ class Cluster:
                 ["--name", name, "--data", str(self.data / name), "--listen", f"127.0.0.1:{self._port(name)}",
                  *self._founding, *more],
                 self.data / f"{name}.log", code=code, folder=folder,
-            )  # fmt: skip
+            )
 
     def wait_until_ready(self, *names: str, seconds: float = START_SECONDS) -> None:
         """Waits until these nodes serve. Raises RuntimeError if one does not."""

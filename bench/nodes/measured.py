@@ -35,7 +35,7 @@ class Nodes(Cluster):
     def __init__(
         self, data: Path, port: int, groups: int, count: int, leaders: Leaders, memory_bytes: int | None,
         flags: Sequence[str] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``leaders`` and ``flags``: as for ``quorate serve``. ``memory_bytes``: the limit for each node."""
         super().__init__(data, port, groups, count)
         self._flags: Final = ["--leaders", leaders, *flags]
@@ -120,7 +120,7 @@ class Nodes(Cluster):
 def nodes(
     port: int | None, groups: int, count: int = len(NAMES), parent: Path | None = None,
     leaders: Leaders = "spread", memory_bytes: int | None = None, flags: Sequence[str] = (),
-) -> Iterator[Nodes]:  # fmt: skip
+) -> Iterator[Nodes]:
     """Running nodes, with their data in a new directory. ``port``: of the first node; None for a free one."""
     with a_directory(parent) as data:
         found = Nodes(data, port or free_node_port(count), groups, count, leaders, memory_bytes, flags)

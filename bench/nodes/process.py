@@ -24,7 +24,7 @@ class NodeProcess:
     def __init__(
         self, arguments: Sequence[str], log: Path, *, until_eof: bool = True, code: Path = CODE,
         folder: Path | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``log``: its standard error is appended there. ``until_eof``: it ends with this process, however
         that ends. ``code``: where the packages are that it runs. ``folder``: its working directory."""
         self._log: Final = log
@@ -36,7 +36,7 @@ class NodeProcess:
                 [*COMMAND, "serve", *arguments, "--log-level", "error", *more],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, env=environment(code),
                 cwd=folder,
-            )  # fmt: skip
+            )
 
     def wait_until_ready(self, seconds: float = START_SECONDS) -> str:
         """Waits until the node serves, and returns the line that says so. Raises RuntimeError with its errors

@@ -85,7 +85,7 @@ def zookeeper_command(arguments: LoaderArguments) -> list[str]:
     return [
         find_program("java") or "java", "-Xmx1000m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
         "-cp", f"{ZOOKEEPER_CLASSES}:{CLASSPATH}", "ZookeeperLoad", *native_options(arguments),
-    ]  # fmt: skip
+    ]
 
 
 def native_options(arguments: LoaderArguments) -> list[str]:
@@ -95,7 +95,7 @@ def native_options(arguments: LoaderArguments) -> list[str]:
         "--target", arguments.target, "--workload", shape.workload, "--callers", f"{shape.callers}",
         "--value-bytes", f"{shape.value_bytes}", "--keys", f"{shape.keys}",
         "--seconds", f"{arguments.seconds}", "--warm-up", f"{arguments.warm_up}",
-    ]  # fmt: skip
+    ]
     return found if shape.rate is None else [*found, "--rate", f"{shape.rate}"]
 
 
@@ -104,12 +104,12 @@ def native_options(arguments: LoaderArguments) -> list[str]:
 ETCD_WORKLOADS: Final = frozenset({
     "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "sessions", "fanout",
     "recovery",
-})  # fmt: skip
+})
 ETCD_NATIVE_WORKLOADS: Final = (ETCD_WORKLOADS | {"election"}) - {"recovery"}
 ZOOKEEPER_WORKLOADS: Final = frozenset({
     "write", "read", "read-sequential", "mixed", "counter", "lock", "lock-contended", "election", "queue",
     "sessions", "recovery",
-})  # fmt: skip
+})
 ZOOKEEPER_NATIVE_WORKLOADS: Final = frozenset({"write", "read", "read-sequential", "mixed", "fanout"})
 NATS_WORKLOADS: Final = frozenset({"write", "read", "mixed", "queue", "sessions", "fanout"})
 PYSYNCOBJ_WORKLOADS: Final = frozenset({"write", "counter", "queue"})
@@ -144,7 +144,7 @@ _ZOOKEEPER: Final = installing.first(
         JARS / "zookeeper.jar", "ZooKeeper is not installed",
         "run `make install-peers` as root, or `apt-get install zookeeper`",
     ),
-)  # fmt: skip
+)
 
 
 def _pysyncobj(name: str, title: str, periods: Periods) -> Peer:
@@ -152,7 +152,7 @@ def _pysyncobj(name: str, title: str, periods: Periods) -> Peer:
         name=name, title=title, server=name, workloads=PYSYNCOBJ_WORKLOADS, note=PYSYNCOBJ_NOTE,
         starter=partial(start_pysyncobj, periods=periods), command=python("pysyncobj_load"),
         lacks=installing.module("pysyncobj", "pysyncobj"), versions=versions(lambda: "", "pysyncobj"),
-    )  # fmt: skip
+    )
 
 
 SUBJECTS: Final[tuple[Subject, ...]] = (
@@ -198,4 +198,4 @@ SUBJECTS: Final[tuple[Subject, ...]] = (
         note=PIPELINE_NOTE, starter=start_pipeline, command=python("pipeline_load"), lacks=lambda: None,
         versions=versions(lambda: "the pipeline of this version", "rocksdict"),
     ),
-)  # fmt: skip
+)

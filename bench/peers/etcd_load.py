@@ -91,7 +91,7 @@ def operation(client: Any, target: str, shape: Shape, caller: int) -> Operation:
     return {
         "write": write, "read": read, "read-sequential": read, "counter": increment, "lock": lock,
         "mixed": lambda: write() if keys.writes() else read(), "lock-contended": lock, "sessions": session,
-    }[shape.workload]  # fmt: skip
+    }[shape.workload]
 
 
 async def fan_out(client: Any, arguments: LoaderArguments) -> Load:

@@ -66,7 +66,7 @@ def command(names: list[str], clients: list[int], peers: list[int], number: int,
         "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
         "--initial-cluster", cluster, "--initial-cluster-state", "new",
         "--quota-backend-bytes", str(QUOTA_BYTES), "--logger", "zap", "--log-level", "warn",
-    ]  # fmt: skip
+    ]
 
 
 def etcd_serves(address: str) -> bool:

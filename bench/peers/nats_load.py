@@ -50,7 +50,7 @@ async def prepare(context: Any, shape: Shape) -> Any:
     if shape.workload == "queue":
         await context.add_stream(StreamConfig(
             name=QUEUE, subjects=[QUEUE], retention=RetentionPolicy.WORK_QUEUE, num_replicas=shape.nodes
-        ))  # fmt: skip
+        ))
     return bucket
 
 
@@ -84,7 +84,7 @@ async def operation(context: Any, bucket: Any, target: str, shape: Shape, caller
     return {
         "write": write, "read": read, "sessions": session,
         "mixed": lambda: write() if keys.writes() else read(),
-    }[shape.workload]  # fmt: skip
+    }[shape.workload]
 
 
 async def fan_out(bucket: Any, arguments: LoaderArguments) -> Load:

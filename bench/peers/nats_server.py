@@ -37,7 +37,7 @@ def configuration(name: str, data: Path, client: int, monitor: int, route: int, 
     lines = [
         f"server_name: {name}", f'listen: "127.0.0.1:{client}"', f'http: "127.0.0.1:{monitor}"',
         f'jetstream {{ store_dir: "{data}", max_file_store: 50GB }}',
-    ]  # fmt: skip
+    ]
     if len(routes) > 1:
         urls = ", ".join(f'"nats-route://127.0.0.1:{port}"' for port in routes)
         lines.append(f'cluster {{ name: bench, listen: "127.0.0.1:{route}", routes: [{urls}] }}')

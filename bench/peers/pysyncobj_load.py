@@ -29,7 +29,7 @@ def run(arguments: LoaderArguments) -> Load:
     """Makes the load."""
     asked = {
         "ask": "load", "shape": arguments.shape, "seconds": arguments.seconds, "warm_up": arguments.warm_up,
-    }  # fmt: skip
+    }
     address = leader(arguments.target)
     with socket.create_connection(address) as connection, connection.makefile("rb") as answers:
         connection.settimeout(arguments.seconds + arguments.warm_up + 3 * GRACE_SECONDS)

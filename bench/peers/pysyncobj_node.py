@@ -55,7 +55,7 @@ class Node:
         configuration = SyncObjConf(
             autoTickPeriod=periods.tick_seconds, appendEntriesPeriod=periods.append_seconds,
             journalFile=str(directory / "journal"), fullDumpFile=str(directory / "dump"),
-        )  # fmt: skip
+        )
         consumers = [self.entries, self.count, self.queue]
         self.replication: Final[Any] = SyncObj(own, others, conf=configuration, consumers=consumers)
 
@@ -92,7 +92,7 @@ class Node:
         calls: dict[str, Call] = {
             "write": lambda: self.entries.set(keys.name(), value, **wait),
             "counter": lambda: self.count.inc(**wait), "queue": pair,
-        }  # fmt: skip
+        }
         return calls[shape.workload]
 
 

@@ -50,7 +50,7 @@ def command(data: Path, members: list[int], control: int, number: int, periods: 
         "--own", own, "--others", ",".join(addresses), "--control", f"{control}",
         "--directory", str(data), "--tick-seconds", f"{periods.tick_seconds:g}",
         "--append-seconds", f"{periods.append_seconds:g}",
-    ]  # fmt: skip
+    ]
 
 
 def _serve(controls: list[int]) -> bool:

@@ -33,7 +33,7 @@ class Servers:
     def __init__(
         self, directory: Path, leads: Callable[[str], bool] = lambda address: False,
         stop_seconds: float = STOP_SECONDS,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``leads``: whether the server at an address leads. It may raise OSError."""
         self._stop_seconds: Final = stop_seconds
         self.directory: Final = directory
@@ -89,7 +89,7 @@ class Servers:
             self._processes[name] = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment,
                 cwd=self.directory, process_group=0,
-            )  # fmt: skip
+            )
 
     def send_signal(self, name: str, number: signal.Signals) -> None:
         """Sends a signal to a server, unless it has ended. After SIGKILL, waits until it has."""
@@ -216,7 +216,7 @@ def said(command: Sequence[str]) -> str:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             timeout=30, check=False,
-        )  # fmt: skip
+        )
     except (OSError, subprocess.TimeoutExpired):
         return ""
     return done.stdout

@@ -117,7 +117,7 @@ def operation(client: Any, target: str, shape: Shape, caller: int) -> Call:
         "mixed": lambda: lambda: write() if keys.writes() else read(), "sessions": lambda: session,
         "lock": lambda: lock_and_release(caller), "lock-contended": lambda: lock_and_release(0),
         "queue": offer_and_take, "counter": increment,
-    }  # fmt: skip
+    }
     return made[shape.workload]()
 
 
@@ -175,7 +175,7 @@ def recover(client: Any, arguments: LoaderArguments) -> Load:
     side = Side(
         lambda number: asyncio.to_thread(client.set, path(key_name(number)), value), zookeeper_leads,
         zookeeper_serves, FAILURES,
-    )  # fmt: skip
+    )
     return asyncio.run(measure_recovery(arguments, side))
 
 

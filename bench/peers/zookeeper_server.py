@@ -51,7 +51,7 @@ def configuration(data: Path, client: int, quorum: list[int], election: list[int
         f"dataDir={data}/snapshots", f"dataLogDir={data}/log", f"clientPort={client}",
         "clientPortAddress=127.0.0.1", "tickTime=2000", "initLimit=10", "syncLimit=5", "maxClientCnxns=0",
         "admin.enableServer=false", "4lw.commands.whitelist=srvr,mntr",
-    ]  # fmt: skip
+    ]
     if len(quorum) > 1:
         lines += [
             f"server.{number + 1}=127.0.0.1:{ports[0]}:{ports[1]}"
@@ -66,7 +66,7 @@ def command(file: Path) -> list[str]:
         find_program("java") or "java", HEAP, "-cp", CLASSPATH,
         "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dzookeeper.jmx.log4j.disable=true",
         MAIN, str(file),
-    ]  # fmt: skip
+    ]
 
 
 def zookeeper_serves(address: str) -> bool:

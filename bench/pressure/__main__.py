@@ -47,7 +47,7 @@ def run(arguments: argparse.Namespace) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     phases = {
         "overload": overload, "connects": new_connections, "idle": idle_connections, "readers": slow_readers,
-    }  # fmt: skip
+    }
     with nodes(arguments.port, arguments.groups) as cluster:
         time.sleep(SETTLE_SECONDS)
         for name in arguments.phases.split(","):
@@ -82,7 +82,7 @@ def overload(cluster: Nodes, arguments: argparse.Namespace) -> None:
         rates.append(len(seen.latencies) / seen.seconds)
         errors = f"{seen.errors} errors, the last one {seen.last_error!r}" if seen.errors else "no errors"
         print(f"{shape.callers} callers: {rates[-1]:.0f} writes a second, {errors}, {lost} sessions lost",
-              flush=True)  # fmt: skip
+              flush=True)
     print(f"five times the load: {rates[1] / rates[0]:.0%} of the throughput", flush=True)
 
 
@@ -132,7 +132,7 @@ def new_connections(cluster: Nodes, arguments: argparse.Namespace) -> None:
         spent_s = _cpu_seconds(cluster) - before - at_rest * (1 + served.seconds / arguments.seconds)
         there, here = (one / served.connections * 1e6 for one in (spent_s, served.cpu_seconds))
         print(f"a connection takes {there:.0f} µs of processor time on its node, and {here:.0f} µs here",
-              flush=True)  # fmt: skip
+              flush=True)
         with Beside(cluster.url()) as beside:
             _compare(arguments, beside, dialler)
 
@@ -145,7 +145,7 @@ def idle_connections(cluster: Nodes, arguments: argparse.Namespace) -> None:
         memory = _resident_mib(cluster)
         took = dialler.keep(arguments.connections)
         print(f"{arguments.connections} connections opened in {took:.1f} s; the largest node grew by "
-              f"{_resident_mib(cluster) - memory:.0f} MiB", flush=True)  # fmt: skip
+              f"{_resident_mib(cluster) - memory:.0f} MiB", flush=True)
         time.sleep(SETTLE_SECONDS)
         _compare(arguments, beside, dialler)
 
@@ -163,7 +163,7 @@ def _compare(arguments: argparse.Namespace, beside: Beside, dialler: Dialler) ->
     rate = sum(one.connections for one in served) / sum(one.seconds for one in served)
     print(f"p99 of the other callers, median of {TURNS} turns: {p99:.1f} ms, and {pressed_p99:.1f} ms with "
           f"{rate:.0f} new connections a second; the slowest was greeted after "
-          f"{max(one.slowest_ms for one in served):.0f} ms", flush=True)  # fmt: skip
+          f"{max(one.slowest_ms for one in served):.0f} ms", flush=True)
 
 
 def _addresses(cluster: Nodes) -> list[tuple[str, int]]:
@@ -182,7 +182,7 @@ def slow_readers(cluster: Nodes, arguments: argparse.Namespace) -> None:
     before = _resident_mib(cluster)
     open_after, most = cluster.run(_read_nothing, arguments.readers, cluster)
     print(f"{arguments.readers} clients that do not read: the largest node grew by {most - before:.0f} MiB, "
-          f"{open_after} were still connected after {SILENCE_SECONDS} s", flush=True)  # fmt: skip
+          f"{open_after} were still connected after {SILENCE_SECONDS} s", flush=True)
 
 
 async def _read_nothing(readers: int, cluster: Nodes) -> tuple[int, float]:

@@ -80,7 +80,7 @@ class Load:
     def __init__(
         self, clients: list[Client], directory: Path, names: list[str], seed: int, *, pause: float,
         has_limits: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._pause: Final = pause
         self._has_limits: Final = has_limits
         self.counts: Final = Counts()
@@ -211,7 +211,7 @@ class Control:
             "differing": [group for group, hashes in found.items() if len(hashes) > 1],
             "away": [node["name"] for node in status["nodes"]
                      if not node["connected"] and node["node"] != status["node"]],
-        }  # fmt: skip
+        }
 
     async def storms(self, nursery: trio.Nursery, on: bool) -> dict[str, Any]:
         """Begins or ends a storm of leadership transfers."""
@@ -289,7 +289,7 @@ async def _answer(nursery: trio.Nursery, load: Load, control: Control, request: 
     do: dict[str, Callable[[], Any]] = {
         "leaders": control.leaders, "write": control.write, "hashes": control.hashes,
         "storm": partial(control.storms, nursery, True), "calm": partial(control.storms, nursery, False),
-    }  # fmt: skip
+    }
     reply: dict[str, Any] = {"id": request["id"]}
     if what == "stop":
         await load.stop()
@@ -319,7 +319,7 @@ def main() -> None:
     trio.run(
         serve, arguments.url, arguments.directory, names, arguments.seed, arguments.pause,
         not arguments.no_limits,
-    )  # fmt: skip
+    )
 
 
 if __name__ == "__main__":

@@ -91,7 +91,7 @@ async def running(
                 "--seed", str(seed), "--pause", str(pause), *([] if has_limits else ["--no-limits"]),
             ),
             stdin=-1, stdout=-1, stderr=errors, env=environment(),
-        )  # fmt: skip
+        )
     clients = Clients(process, log)
     try:
         async with trio.open_nursery() as nursery:

@@ -44,7 +44,7 @@ class Delay(Fault):
                     "--least", f"{least}", "--most", f"{most}",
                 ),
                 stdout=-1, env=environment(),
-            )  # fmt: skip
+            )
             self._holders.append(process)
             if process.stdout is None or not await process.stdout.receive_some():
                 raise ClusterFailed("no packets can be held back here")
@@ -77,7 +77,7 @@ class Clocks(Fault):
             await self.cluster.kill([name])
             self.cluster.nodes[name].prefix = (
                 "unshare", "--time", "--monotonic", offset, "--boottime", offset,
-            )  # fmt: skip
+            )
             await self.cluster.start_all([name])
             offsets.append(f"{name} +{days} days")
         return ", ".join(offsets)
@@ -230,7 +230,7 @@ class Damage(Fault):
         """The file to damage: a log, or a table if there is one."""
         directory = self.cluster.nodes[self._name].data / "rocks"
         kinds = [sorted(path for path in directory.glob(f"*{suffix}") if path.stat().st_size)
-                 for suffix in (".log", ".sst")]  # fmt: skip
+                 for suffix in (".log", ".sst")]
         return self.random.choice(self.random.choice([paths for paths in kinds if paths]))
 
 

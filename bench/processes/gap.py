@@ -58,7 +58,7 @@ def parser() -> argparse.ArgumentParser:
     made.add_argument("--trials", type=int, default=20)
     made.add_argument("--seed", type=int, default=1)
     made.add_argument("--silent", action="store_true",
-                      help="as if the machine lost its power: its connections are not reset")  # fmt: skip
+                      help="as if the machine lost its power: its connections are not reset")
     made.add_argument("--json", type=Path, default=None, metavar="FILE", help="for the trials, as JSON lines")
     return made
 

@@ -48,7 +48,7 @@ def _judged(path: Path, seconds: float) -> dict[str, Any]:
         done = subprocess.run(
             [sys.executable, "-P", "-m", "quorate.bench.processes.judging", str(path), str(seconds)],
             capture_output=True, text=True, check=False, env=environment(), timeout=seconds + START_SECONDS,
-        )  # fmt: skip
+        )
     except subprocess.TimeoutExpired:
         verdict |= {"verdict": "undecided", "text": "the checker did not end in time"}
     else:

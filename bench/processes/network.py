@@ -139,7 +139,7 @@ class Network:
         self.inside(
             member, "tc", "qdisc", "replace", "dev", "eth0", "root", "tbf", "rate", f"{kilobits}kbit",
             "burst", "8kb", "latency", "400ms",
-        )  # fmt: skip
+        )
 
     def widen(self, member: str) -> None:
         """Removes the limit."""

@@ -115,7 +115,7 @@ class Cluster:
                     "--allow-plaintext", "--until-eof",
                 ),
                 stdin=-1, stdout=-1, stderr=log, env=environment(),
-            )  # fmt: skip
+            )
 
     async def wait_until_ready(self, name: str, seconds: float = START_SECONDS) -> None:
         """Waits until a started node serves. Raises :class:`ClusterFailed` if it does not."""
@@ -193,7 +193,7 @@ class Cluster:
                         CLIENTS, *COMMAND, *words, "--url", self.url, "--timeout", "30",
                     ),
                     check=False, capture_stdout=True, capture_stderr=True, env=environment(),
-                )  # fmt: skip
+                )
                 if ran.returncode in (0, NOT_FOUND):
                     return ran.stdout
                 said = ran.stderr.strip()
@@ -267,7 +267,7 @@ class Cluster:
     def tracebacks(self) -> list[str]:
         """Nodes that logged a traceback, which none ever should."""
         return [name for name, node in self.nodes.items()
-                if node.log.exists() and "Traceback" in node.log.read_text(errors="replace")]  # fmt: skip
+                if node.log.exists() and "Traceback" in node.log.read_text(errors="replace")]
 
     async def end(self) -> None:
         """Kills all running nodes."""

@@ -23,7 +23,7 @@ _HUES: Final = {
     "flapping": "#d37fc0", "resets": "#2aa6a6", "loss": "#1b7f95", "delay": "#6cc3c9", "narrow": "#4f9e3f",
     "disk-full": "#8a5a2b", "slow-sync": "#c9a227", "failing-sync": "#a87b00", "damage": "#404040",
     "clocks": "#77b300",
-}  # fmt: skip
+}
 
 
 def colour(name: str) -> str:
@@ -96,7 +96,7 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
         parts.append(_band(one, x, width, base + 8 + 15 * lane, 13, 0.9))
         if width > 6 * len(one.name):
             parts.append(f'<text x="{x + 2:.1f}" y="{base + 18 + 15 * lane}" style="fill:#10151b">'
-                         f"{escape(one.name)}</text>")  # fmt: skip
+                         f"{escape(one.name)}</text>")
     reads, writes = (_bins(outcome, what, BIN_SECONDS) for what in ("reads", "writes"))
     top = max((rate for _, rate in (*reads, *writes)), default=0.0)
     for points, fill, opacity in ((writes, "#30455c", 0.75), (reads, "#8fb3d9", 0.75)):
@@ -110,7 +110,7 @@ def episode_picture(outcome: Outcome, gaps: Iterable[Gap]) -> str:
     if outcome.healed:
         x = LEFT + (outcome.healed - outcome.begin) * scale
         parts.append(f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{TOP}" y2="{bottom}" stroke="#1b7f4b" '
-                     'stroke-dasharray="4 3"/>')  # fmt: skip
+                     'stroke-dasharray="4 3"/>')
     parts += _axis(top)
     for second in range(0, int(length) + 1, 10):
         parts.append(f'<text x="{LEFT + second * scale:.1f}" y="{bottom + 12}">{second} s</text>')

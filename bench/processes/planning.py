@@ -17,7 +17,7 @@ SECONDS: Final = (60.0, 110.0)
 def plans(
     seed: int, nodes: Sequence[int], faults: Sequence[type[Fault]], workloads: Sequence[str],
     length: tuple[float, float] = SECONDS,
-) -> Iterator[Plan]:  # fmt: skip
+) -> Iterator[Plan]:
     """Plans episodes without end, with a load of ``length`` seconds each."""
     deck: list[type[Fault]] = []
     for number in count(1):

@@ -48,7 +48,7 @@ class Counts:
         answer = {
             "at": time.monotonic(), "writes": self.writes, "reads": self.reads, "failed": self.failed,
             "unknown": self.unknown, "gaps": self.gaps,
-        }  # fmt: skip
+        }
         self.writes = self.reads = self.failed = self.unknown = 0
         self.gaps = []
         return answer
@@ -62,7 +62,7 @@ class LiveRecorder(Recorder):
     def __init__(
         self, write: Callable[[str], object], now_us: Callable[[], int], counts: Counts, workload: str,
         **metadata: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(write, now_us, workload=workload, **metadata)
         self.unknown = 0
         """Calls of unknown outcome so far."""
@@ -76,7 +76,7 @@ class LiveRecorder(Recorder):
     def invoke(
         self, process: str, kind: str, name: str, op: str, args: Any = (), *, read: str | None = None,
         **extra: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().invoke(process, kind, name, op, args, read=read, **extra)
         if op != "expire":
             self._calls[process] = kind, name, op, list(args)

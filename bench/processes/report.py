@@ -79,7 +79,7 @@ def _head(run: Run) -> str:
         ("writes", f"{sum(sample['writes'] for sample in samples):,}"),
         ("reads", f"{sum(sample['reads'] for sample in samples):,}"), ("of unknown outcome", f"{unknown:,}"),
         ("longest gap", f"{worst:.1f} s"), ("slowest progress", f"{max(progress, default=0.0):.1f} s"),
-    ]  # fmt: skip
+    ]
     shown = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles)
     facts = " · ".join(f"{escape(name)} {escape(value)}" for name, value in run.facts.items())
     state = "bad" if failed else "good"
@@ -187,7 +187,7 @@ def _faults(faults: Iterable[InjectedFault]) -> str:
 
 def _episodes(outcomes: Sequence[Outcome]) -> str:
     parts = ["<h2>Each episode</h2><p>Acknowledged writes (dark) and reads (light) a second; faults as "
-             "bands; gaps in red below; the dashed line is the healing.</p>"]  # fmt: skip
+             "bands; gaps in red below; the dashed line is the healing.</p>"]
     for outcome in outcomes:
         state = "good" if outcome.is_good else "bad"
         said = "good" if outcome.is_good else "; ".join(outcome.problems)

@@ -110,7 +110,7 @@ async def _slow(cluster: Cluster, name: str, mount: Path, nursery: trio.Nursery)
         process = await trio.lowlevel.open_process(
             [sys.executable, "-P", "-m", "quorate.bench.processes.slowfs", str(directory), str(mount)],
             stdin=-1, stdout=-1, stderr=errors, env=environment(),
-        )  # fmt: skip
+        )
     disk = Disk(mount, process)
     with trio.move_on_after(10):
         await nursery.start(disk.read)

@@ -78,7 +78,7 @@ def page(title: str, about: str, sections: Sequence[Section], measured: Measured
     parts = [
         f"<h1>{escape(title)}</h1><p>{escape(about)}</p><nav>{links}</nav>", *map(_section, sections),
         "<h2>Machine and command</h2>", origin(measured),
-    ]  # fmt: skip
+    ]
     return document(title, STYLE, "\n".join(parts))
 
 

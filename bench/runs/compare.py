@@ -107,7 +107,7 @@ def compare_subjects(run: Run, base: str, threshold: float = THRESHOLD) -> Compa
 def _add(
     found: Comparison, subject: str, shape: Shape, old: tuple[str, Medians | None],
     new: tuple[str, Medians | None], threshold: float,
-) -> None:  # fmt: skip
+) -> None:
     """Adds the figures of one load."""
     olds, news = (_judgeable(side[1]) for side in (old, new))
     for name in (name for name in olds if name in news):

@@ -83,5 +83,5 @@ def origin(measured: Measured) -> str:
     facts = (
         f"begun {measured.began}", machine.cpu, f"{machine.cores} cores", f"{machine.memory_gb:g} GB",
         machine.system, f"Python {machine.python}", machine.disk,
-    )  # fmt: skip
+    )
     return f"<p>{escape(' · '.join(facts))}</p><pre>{escape(measured.command)}</pre>"

@@ -36,11 +36,11 @@ CALLS: Final = (
     "log",
     "tree",
     "kv", "transaction",
-)  # fmt: skip
+)
 """Workloads in which each caller repeats one operation."""
 SCENARIOS: Final = {
     "election": scenarios.hand_over, "fanout": scenarios.fan_out, "recovery": scenarios.recover,
-}  # fmt: skip
+}
 WORKLOADS: Final = (*CALLS, *SCENARIOS)
 LOOPS: Final = ("trio", "asyncio", "uvloop")
 """Event loops for the client. The scenarios need the first."""

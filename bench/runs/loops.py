@@ -29,7 +29,7 @@ _CLOCK_MONOTONIC: Final = 1
 async def measure(
     operations: Sequence[Operation], arguments: LoaderArguments, begun: Callable[[], None],
     failures: Failures = (QuorateError,),
-) -> Load:  # fmt: skip
+) -> Load:
     """Repeats the operations for the warm-up, calls ``begun``, and measures. Raises LoadFailed or
     TimeoutError."""
     with anyio.fail_after(arguments.warm_up + arguments.seconds + GRACE_SECONDS):

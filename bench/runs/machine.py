@@ -26,7 +26,7 @@ def describe(directory: Path) -> MachineInfo:
         system=f"{platform.system()} {platform.release()}",
         python=interpreter.description(),
         disk=f"{_disk(directory)}, {_sync_us(directory):.0f} µs a sync",
-    )  # fmt: skip
+    )
 
 
 def _cpu() -> str:

@@ -63,7 +63,7 @@ FAILED: Final = Figure("failed %", False, _failed)
 
 FIGURES: Final = (
     THROUGHPUT, P50, P99, SERVER_CPU, CLIENT_CPU, MEMORY, CLIENT_MEMORY, WRITTEN, SYNCS, FAILED,
-)  # fmt: skip
+)
 """Figures of every workload. Some loads report others in addition."""
 _ENDINGS: Final = {"_per_s": True, "_s": False, "_ms": False, "_us": False, "_mb": False, "_bytes": False}
 """Endings of the names of additional figures, and whether more is better. Other figures are not judged."""

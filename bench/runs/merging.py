@@ -88,6 +88,6 @@ def _names(
         for one in run.subjects
         if one.name in subjects and not one.missing
         and not subjects[one.name].missing and subjects[one.name].version != one.version
-    }  # fmt: skip
+    }
     apart = again | others
     return {one.name: f"{one.name} (run {number})" if one.name in apart else one.name for one in run.subjects}

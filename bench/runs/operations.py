@@ -88,7 +88,7 @@ def operation(client: Openers, url: str, shape: Shape, caller: int) -> Operation
         "log": _log,
         "tree": _grow,
         "kv": _transact, "transaction": _change_three,
-    }  # fmt: skip
+    }
     if shape.workload == "sessions":
         return _session(url, shape, caller)
     return make[shape.workload](client, shape, caller)

@@ -45,7 +45,7 @@ def _head(merged: Merged) -> str:
         "operations": f"{sum(one.load.operations for one in taken):,}",
         "failed calls": f"{sum(one.load.errors for one in taken):,}",
         "failed measurements": f"{len(merged.failed)}",
-    }  # fmt: skip
+    }
     shown = "".join(f"<div><b>{value}</b><span>{name}</span></div>" for name, value in tiles.items())
     links = " · ".join(f'<a href="#{escape(one)}">{escape(one)}</a>' for one in merged.workloads)
     return (
@@ -91,7 +91,7 @@ def _targets(found: Sequence[Reached]) -> str:
             f'<td class="{"good" if one.is_met else "open"}">{"met" if one.is_met else "missed"}</td>',
         )
         for one in found
-    ]  # fmt: skip
+    ]
     words = [word_cell(one, "th") for one in ("figure", "target", "best peer")]
     met = sum(one.is_met for one in found)
     return (
@@ -160,7 +160,7 @@ def _details(merged: Merged, workload: str) -> str:
             *(_spread(one.figures.get(name)) for name in names),
         )
         for one in groups
-    ]  # fmt: skip
+    ]
     head = ["load", word_cell("system", "th"), "repeats", *map(escape, names)]
     return f"<details><summary>all figures: median and range</summary>{table(head, rows)}</details>"
 

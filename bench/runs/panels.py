@@ -84,7 +84,7 @@ def _swept(merged: Merged, sweep: Sweep) -> Iterator[Panel]:
     for figure, title, unit in (
         (THROUGHPUT, "Throughput", "operations a second"), (P50, "Latency, p50,", "ms"),
         (P99, "Latency, p99,", "ms"),
-    ):  # fmt: skip
+    ):
         lines = _lines(merged, sweep, figure)
         if lines:
             name = f"{title} over {over.title}"
@@ -174,7 +174,7 @@ def distribution_panel(where: str, histograms: Iterable[tuple[int, Any | None]])
     lines = [
         Series(number, [Point(at, y, y, y) for at, y in nines(histogram) if y > 0])
         for number, histogram in histograms if histogram is not None
-    ]  # fmt: skip
+    ]
     if lines:
         furthest = int(max(point.x for line in lines for point in line.points))
         x = Axis("percentile", ticks=range(furthest + 1), format=lambda at: f"{100 - 100 / 10**at:.10g} %")

@@ -21,7 +21,7 @@ MORE_S: Final = {"recovery": 6.0, "fanout": 5.0}
 def shapes(
     workloads: Sequence[str], *, callers: Sequence[int] | None = None, groups: Sequence[int] = (16,),
     value_bytes: Sequence[int] | None = None, rate: float | None = None, nodes: int = 3, keys: int = 1000,
-) -> list[Shape]:  # fmt: skip
+) -> list[Shape]:
     """All combinations, with ``recovery`` last. Raises ValueError for an impossible one, or KeyError for
     an unknown workload."""
     found: dict[Shape, None] = {}
@@ -39,7 +39,7 @@ def shapes(
                     shape = Shape(
                         workload=kind.load or name, callers=count, groups=group_count, nodes=nodes,
                         value_bytes=size, keys=keys, rate=rate,
-                    )  # fmt: skip
+                    )
                     found[shape] = None
     # A killed node has lost its caches and leads fewer groups, which would change later measurements.
     return sorted(found, key=lambda shape: shape.workload == "recovery")

@@ -51,7 +51,7 @@ class DevCluster:
     def __init__(
         self, directory: Path, nodes: int, groups: int, *, tls: bool = False, reads_metrics: bool = False,
         etcd: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``etcd``: the nodes also serve clients of etcd, at :attr:`etcd_addresses`."""
         etcd_ports = range(_ETCD_PORTS, _ETCD_PORTS + nodes) if etcd else ()
         port = free_node_port(nodes, _DASHBOARD_PORT, *etcd_ports)
@@ -65,7 +65,7 @@ class DevCluster:
                  *(["--etcd", f"{port + _ETCD_PORTS}"] if etcd else [])],
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, text=True,
                 env=environment(), process_group=0,
-            )  # fmt: skip
+            )
         self._lock: Final = threading.Lock()
         self._pids: Final[dict[str, int]] = {}
         self._url = ""
@@ -216,7 +216,7 @@ class QuorateSubject(_Quorate):
     def __init__(
         self, name: str, title: str, nodes: int | None = None, *, tls: bool = False,
         reads_metrics: bool = False, note: str = "", workloads: Iterable[str] = loader.WORKLOADS,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``nodes``: a fixed number of nodes. ``tls``: all connections are encrypted. ``reads_metrics``: the
         metrics of the first node are read all the time."""
         super().__init__(name, title, workloads, note)
@@ -288,11 +288,11 @@ QUORATE: Final = QuorateSubject("quorate", "Quorate")
 QUORATE_TLS: Final = QuorateSubject(
     "quorate-tls", "Quorate, TLS", tls=True,
     note="TLS 1.3 with certificates on both ends, between the nodes and to the load",
-)  # fmt: skip
+)
 QUORATE_METRICS: Final = QuorateSubject(
     "quorate-metrics", "Quorate, metrics read", reads_metrics=True,
     note="the metrics of the first node are read each second",
-)  # fmt: skip
+)
 QUORATE_ASYNCIO: Final = LoopSubject("asyncio")
 QUORATE_UVLOOP: Final = LoopSubject("uvloop")
 QUORATE_ONE: Final = QuorateSubject("quorate-one", "Quorate, one node", nodes=1)

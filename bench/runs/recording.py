@@ -80,7 +80,7 @@ class Latencies:
     def load(
         self, operations: int, seconds: float, errors: int = 0, cpu_seconds: float | None = None,
         extra: Mapping[str, float] | None = None,
-    ) -> Load:  # fmt: skip
+    ) -> Load:
         """The result. ``operations`` differs from the number of latencies where one call does several. Raises
         LoadFailed if no call was answered."""
         if not self.seconds:
@@ -95,7 +95,7 @@ class Latencies:
             operations=operations, seconds=seconds, errors=errors, latencies=histogram.encode().decode(),
             p50_ms=p50, p90_ms=p90, p99_ms=p99, p999_ms=p999, longest_ms=max(self.seconds) * 1e3,
             cpu_seconds=cpu_seconds, peak_mb=peak_mb(), extra=dict(extra or {}),
-        )  # fmt: skip
+        )
 
 
 @dataclass(slots=True)
@@ -181,7 +181,7 @@ class LoaderArguments:
             "--callers", f"{shape.callers}", "--groups", f"{shape.groups}", "--nodes", f"{shape.nodes}",
             "--value-bytes", f"{shape.value_bytes}", "--keys", f"{shape.keys}",
             "--seconds", f"{self.seconds}", "--warm-up", f"{self.warm_up}",
-        ]  # fmt: skip
+        ]
         if shape.rate is not None:
             found += ["--rate", f"{shape.rate}"]
         if self.pids:
@@ -222,11 +222,11 @@ class LoaderArguments:
         shape = Shape(
             workload=given.workload, callers=callers, groups=given.groups, nodes=given.nodes,
             value_bytes=given.value_bytes, keys=given.keys, rate=given.rate,
-        )  # fmt: skip
+        )
         return cls(
             target=given.target, shape=shape, seconds=given.seconds, warm_up=max(given.warm_up, 0.0),
             pids=given.pids,
-        )  # fmt: skip
+        )
 
 
 def _numbers(text: str) -> tuple[int, ...]:

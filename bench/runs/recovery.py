@@ -85,7 +85,7 @@ class Writer:
 async def measure(
     system: System, pids: Sequence[int], keys: int, warm_up: float, seconds: float,
     begun: Callable[[], None],
-) -> Load:  # fmt: skip
+) -> Load:
     """The writes, with ``gap_s`` and ``serving_s``. Raises LoadFailed if the server does not come back."""
     await Writer(system, keys).run_during(partial(anyio.sleep, warm_up))
     begun()

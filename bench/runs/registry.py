@@ -20,7 +20,7 @@ from quorate.bench.runs.subjects import Subject
 _OWN: Final[tuple[Subject, ...]] = (
     QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
     QUORATE_EMBEDDED,
-)  # fmt: skip
+)
 SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS)}
 _SPECIAL: Final = tuple(
     subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)

@@ -215,7 +215,7 @@ def run_load(command: list[str], limit_s: float, observer: Observer, servers: Se
         process = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, env=environment(),
             process_group=0,
-        )  # fmt: skip
+        )
         try:
             observer.begin(process.pid)
             last = b""

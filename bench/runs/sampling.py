@@ -135,4 +135,4 @@ class Meter:
             cpu_seconds=sum(now.cpu_seconds - self._first[pid].cpu_seconds for pid, now in last.items()),
             resident_mb=[round(resident_mb(pid), 1) for pid in pids], written_bytes=written,
             syncs=None if self._count is None else self._count() - self._syncs,
-        )  # fmt: skip
+        )

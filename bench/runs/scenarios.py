@@ -99,7 +99,7 @@ async def fan_out(arguments: LoaderArguments, begun: Begun, watchers: int = fano
         load = await fanout.measure(
             board, lambda caller: entries.put(caller, value), shape.callers, arguments.warm_up,
             arguments.seconds, begun,
-        )  # fmt: skip
+        )
         nursery.cancel_scope.cancel()
     return load
 
@@ -114,13 +114,13 @@ async def _watch_request(client: Client) -> WatchRequest:
     return WatchRequest(
         1, shard_map.group(slot), slot, shard_map.epoch(slot), *primitive, 0, Map.TYPE, FROM_NOW, 0, b"",
         _CREDIT_BYTES,
-    )  # fmt: skip
+    )
 
 
 async def _watch(
     address: str, request: WatchRequest, receive: Callable[[int], None], *,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
-) -> None:  # fmt: skip
+) -> None:
     """A connection with one watch, which only counts events: a real client would cost more than the nodes
     that are measured. Runs until it is cancelled. Raises QuorateError or OSError if the connection ends."""
     host, _, port = address.rpartition(":")
@@ -167,7 +167,7 @@ async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
         system = recovery.System(
             put=lambda number: entries.put(number, value), leader=partial(_leader, client, addresses),
             serves=lambda number: _serves(addresses[number]), failures=(QuorateError,),
-        )  # fmt: skip
+        )
         return await recovery.measure(
             system, pids, arguments.shape.keys, arguments.warm_up, arguments.seconds, begun
         )

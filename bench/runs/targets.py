@@ -51,7 +51,7 @@ class Target:
         return (
             (shape.workload, shape.callers, shape.nodes) == (self.workload, self.callers, self.nodes)
             and shape.rate is None and shape.value_bytes == 128 and shape.groups == self.groups
-        )  # fmt: skip
+        )
 
 
 TARGETS: Final = (

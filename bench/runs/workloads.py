@@ -133,5 +133,5 @@ WORKLOADS: Final[dict[str, Workload]] = {
         title=_WRITE + " and values of 16 bytes to 64 KiB", unit="writes", callers=(64,), has_values=True,
         value_bytes=(16, 128, 1024, 4096, 16384, 65536), load="write",
     ),
-}  # fmt: skip
+}
 """By name. Results of a workload with ``load`` are kept under that name."""

@@ -86,7 +86,7 @@ def _run(number: int, setting: Setting, *, verbose: bool, history: Path | None =
     print(
         f"seed {number}: {world.calls} calls, {world.ended_ms} ms, {world.trace.count} lines, "
         f"trace {digest}, {took:.2f} s of processor", flush=True,
-    )  # fmt: skip
+    )
     return digest
 
 
@@ -100,7 +100,7 @@ def main() -> int:
         nodes=arguments.nodes, groups=arguments.groups, replicas=arguments.replicas,
         clients=arguments.clients, callers=arguments.callers, fault_ms=arguments.fault_ms,
         workloads=arguments.workloads, sessions_ms=arguments.sessions_ms, faults=arguments.faults,
-    )  # fmt: skip
+    )
     try:
         setting.check()
     except ValueError as error:

@@ -131,7 +131,7 @@ class SimPlatform:
     def __init__(
         self, heap: TrioHeap, host: Host, disk: Disk, record: Record, clock: Clock, random: Random,
         wrote: Callable[[SimBatch], None], sync_ms: tuple[int, int],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.network: Final = host
         self.clock: Final = self
         self.random: Final = random
@@ -178,7 +178,7 @@ class SimPlatform:
             self._heap, self._disk, self.random, done=partial(loop.run_sync_soon, synced),
             failed=partial(loop.run_sync_soon, failed, StoreFailed("the sync failed")),
             delay_ms=self._sync_ms,
-        )  # fmt: skip
+        )
         return self.syncer
 
 
@@ -245,4 +245,4 @@ def config_of(
         advertise=(name, CLIENT_PORT),
         cluster={f"n{number}": (f"n{number}", PEER_PORT) for number in range(1, count + 1)}, groups=groups,
         replicas=replicas, clients_max=1000, engine=engine, owns_process=False,
-    )  # fmt: skip
+    )

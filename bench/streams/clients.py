@@ -59,7 +59,7 @@ class ClientProcess:
     def __init__(
         self, number: int, heap: TrioHeap, trace: Trace, seed: Seed, internet: Internet, *, nodes: int,
         timeout_ms: int, history: tuple[Recorder, Collection[str]] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``history``: the recorder of calls, and the names of the objects to record."""
         self.number: Final = number
         self.name: Final = f"c{number}"
@@ -90,7 +90,7 @@ class ClientProcess:
             async with attach(
                 self._addresses, self._dial, session_timeout=self._timeout_ms / 1000, name=self.name,
                 clock=self._patient.monotonic_ms, random=self._session,
-            ) as client:  # fmt: skip
+            ) as client:
                 self.openers = client
                 if self._history is not None:
                     recorder, names = self._history

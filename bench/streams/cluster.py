@@ -30,7 +30,7 @@ class StreamCluster:
     def __init__(
         self, heap: TrioHeap, trace: Trace, seed: Seed, internet: Internet, *, nodes: int, groups: int,
         replicas: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.heap: Final = heap
         self.trace: Final = trace
         self.seed: Final = seed
@@ -71,7 +71,7 @@ class StreamCluster:
         platform = SimPlatform(
             self.heap, self.hosts[node], self.disks[node], self._records[node], self.clocks[node],
             self.seed.stream(f"boot/{node}/{self.boots}"), partial(self._wrote, node), self._sync_ms[node],
-        )  # fmt: skip
+        )
         config = config_of(
             node, len(self.nodes), groups=self._groups, replicas=self._replicas, engine=self._settings
         )
@@ -248,4 +248,4 @@ def _settings(random: Random) -> EngineSettings:
         snapshot_part_bytes=random.choice((2000, 40_000)), snapshot_window_bytes=random.choice((1, 30_000)),
         balance_up_ms=random.choice((300, 3000)), snapshot_silence_ms=random.choice((800, 5000)),
         answers_early=random.choice((1, 2, 64)),
-    )  # fmt: skip
+    )

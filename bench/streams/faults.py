@@ -15,7 +15,7 @@ from quorate.bench.world.target import Details, Target
 _INSIDE: Final = frozenset({
     "freeze", "sleep", "failpoint", "transfer", "transfer_storm", "depose", "burst",
     "clock_jump",
-})  # fmt: skip
+})
 """Kinds that freeze or enter one process, which is impossible on a shared event loop, and kinds that break
 the assumptions of leases."""
 
@@ -69,7 +69,7 @@ _Course = Callable[[StreamCluster, Details], Course]
 _OWN: Final[dict[str, tuple[Callable[[Random, Nodes], Details], _Course]]] = {
     "reset": (_any, _reset), "silence": (_silence, _lose), "refuse_dials": (_node, _refuse_dials),
     "stop": (_node, _stop),
-}  # fmt: skip
+}
 _TAKEN: Final = {name: kind for name, kind in OF_THE_WORLD.items() if name not in _INSIDE}
 KINDS: Final = (*_TAKEN, *_OWN)
 """All kinds of faults, by name; drawn by default."""

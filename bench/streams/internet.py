@@ -245,7 +245,7 @@ class Internet:
         pairs = [
             pair for pair in self._open_pairs()
             if name is None or name in (pair[0].route.source, pair[0].route.target)
-        ]  # fmt: skip
+        ]
         return pairs[pick % len(pairs)] if pairs else None
 
     def _break(self, pair: tuple[SimSocket, SimSocket]) -> None:
@@ -296,7 +296,7 @@ class Internet:
         far = SimSocket(
             source.name, 40_000 + self._made, self.route(target.name, source.name), shape, self.random,
             f"{target.name}<{source.name}#{self._made}", target.release,
-        )  # fmt: skip
+        )
         near.other, far.other = far, near
         source.adopt(near)
         target.adopt(far)

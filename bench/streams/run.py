@@ -54,7 +54,7 @@ class World:
     def __init__(
         self, number: int, setting: Setting, echo: Callable[[str], None] | None = None,
         plan: Plan | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.setting: Final = setting
         self.seed: Final = Seed(number)
         self.heap: Final = TrioHeap()
@@ -63,7 +63,7 @@ class World:
         self.cluster: Final = StreamCluster(
             self.heap, self.trace, self.seed, self.internet, nodes=setting.nodes, groups=setting.groups,
             replicas=setting.replicas,
-        )  # fmt: skip
+        )
         self.workloads: Final = [make_workload(name) for name in setting.workloads]
         self.calls = 0
         """The number of completed calls."""
@@ -222,7 +222,7 @@ class World:
         client = ClientProcess(
             self._made, self.heap, self.trace, self.seed, self.internet, nodes=self.setting.nodes,
             timeout_ms=self._timeout_ms, history=(self._recorder, self._recorded),
-        )  # fmt: skip
+        )
         self._clients.append(client)
         return client
 
@@ -309,7 +309,7 @@ def _first(group: BaseExceptionGroup[Any]) -> BaseException:
 def run_seed(
     number: int, setting: Setting | None = None, echo: Callable[[str], None] | None = None,
     plan: Plan | None = None,
-) -> World:  # fmt: skip
+) -> World:
     """Runs a seed. Raises an error if something does not hold."""
     world = World(number, setting if setting is not None else Setting(), echo, plan)
     world.run()

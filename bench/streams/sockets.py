@@ -96,7 +96,7 @@ class SimSocket:
     def __init__(
         self, host: str, port: int, route: Route, shape: Shape, random: Random, name: str,
         release: Callable[[int], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``route`` leads to the other end. ``release`` is called with the descriptor when it is free
         again."""
         self.name: Final = name

@@ -40,4 +40,4 @@ if __name__ == "__main__":
     make_app(sys.argv[1], Path(sys.argv[2])).worker_main([
         "--quiet", "worker", f"--concurrency={CONCURRENCY}", "--without-mingle", "--without-gossip",
         "--without-heartbeat",
-    ])  # fmt: skip
+    ])

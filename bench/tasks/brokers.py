@@ -85,7 +85,7 @@ def rabbitmq(directory: Path) -> Iterator[str]:
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": _ERLANG_FLAGS, "RABBITMQ_CTL_ERL_ARGS": _ERLANG_FLAGS,
         "RABBITMQ_MNESIA_BASE": str(directory), "RABBITMQ_LOG_BASE": str(directory),
         "RABBITMQ_ENABLED_PLUGINS_FILE": str(directory / "plugins"),
-    }  # fmt: skip
+    }
     mapper, servers = Servers(directory), Servers(directory)
     try:
         mapper.start("epmd", [epmd], common)
@@ -96,7 +96,7 @@ def rabbitmq(directory: Path) -> Iterator[str]:
             own = {
                 "RABBITMQ_NODENAME": name, "RABBITMQ_DIST_PORT": str(peer_port),
                 "RABBITMQ_CONFIG_FILE": str(settings),
-            }  # fmt: skip
+            }
             servers.start(name, [server], {**common, **own})
         servers.wait(lambda: all(map(_listens, ports[:NODES])), RABBITMQ_START_SECONDS)
         command = [control, "--node", names[0], "await_online_nodes", str(NODES)]
@@ -111,4 +111,4 @@ def rabbitmq(directory: Path) -> Iterator[str]:
 
 BROKERS: Final[dict[str, Callable[[Path], AbstractContextManager[str]]]] = {
     "quorate": quorate, "redis": redis, "rabbitmq": rabbitmq,
-}  # fmt: skip
+}

@@ -60,7 +60,7 @@ class ConditionWorkload(Workload):
             partial(entries.pop, key),
             partial(entries.remove, key, revision=revision),
             partial(self._look, entries, key, key),
-        ))  # fmt: skip
+        ))
 
     def _of_value(self, client: Openers, runtime: Runtime) -> Call:
         name = self.name + "/value"
@@ -74,7 +74,7 @@ class ConditionWorkload(Workload):
             value.unset,
             partial(value.unset, revision=revision),
             partial(self._look, value, name),
-        ))  # fmt: skip
+        ))
 
     def _of_counter(self, client: Openers, runtime: Runtime) -> Call:
         counter, old, new = client.counter(self.name + "/counter"), _guess(runtime), _guess(runtime)
@@ -85,7 +85,7 @@ class ConditionWorkload(Workload):
             partial(counter.add, -new),
             partial(counter.set, new),
             counter.get,
-        ))  # fmt: skip
+        ))
 
     async def _look(self, handle: Any, at: str, *key: str) -> None:
         """Reads an entry, and remembers its revision for later conditions."""

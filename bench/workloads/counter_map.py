@@ -60,7 +60,7 @@ class CounterMapWorkload(Workload):
             partial(numbers.remove, key),
             partial(numbers.contains, key),
             partial(numbers.get, key),
-        ))  # fmt: skip
+        ))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         numbers = client.counter_map(self.name, pinned=True)

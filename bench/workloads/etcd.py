@@ -87,7 +87,7 @@ class EtcdWorkload(Workload):
         checks = tuple([
             EtcdCheck(key, EtcdTarget.MOD, EtcdRelation.EQUAL, at)
             for key, at in zip((one, two), revisions, strict=True)
-        ])  # fmt: skip
+        ])
         put = EtcdPut(one, self._next(), flags=EtcdFlag.PREVIOUS)
         other = runtime.random.choice((EtcdPut(two, self._next()), EtcdDelete(two)))
         made = EtcdTransaction(checks, (put, other), (EtcdRange(b"a", b"e"),))
@@ -100,7 +100,7 @@ class EtcdWorkload(Workload):
         result = await complete(
             operation, runtime, lambda: entries.transact(*made), lambda result: result.revision,
             runtime.random.choice(LIMITS_MS),
-        )  # fmt: skip
+        )
         if result is not None:
             self._told.append((made, result))
         return result
@@ -179,7 +179,7 @@ def _agrees(
         if (
             space.revision == result.revision and outcome == (result.held, result.results)
             and space.entries == states[result.revision]
-        ):  # fmt: skip
+        ):
             return True
     return False
 

@@ -140,7 +140,7 @@ class RetentionWorkload(LogWorkload):
                     if (
                         expected is not None and entry.index > max(expected, self._wanted[name])
                         and entry.index > (await log.saved(name) or 0)
-                    ):  # fmt: skip
+                    ):
                         raise HistoryViolation(f"{self.name}: {name} misses entries without EntriesMissed")
                     expected = entry.index + 1
                     self._wanted[name] = max(self._wanted[name], expected)

@@ -54,7 +54,7 @@ class MultimapWorkload(Workload):
             partial(of.remove_all, key),
             partial(of.contains, key, value),
             partial(of.get, key),
-        ))  # fmt: skip
+        ))
 
     async def finish(self, client: Openers, runtime: Runtime) -> None:
         of = client.multimap(self.name, pinned=True)

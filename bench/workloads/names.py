@@ -37,7 +37,7 @@ class _Named:
         return any(
             one.begun_ms <= until_ms and (one.ended_ms is None or one.ended_ms >= put.begun_ms)
             for one in self.deletions if one is not but and not one.is_void
-        )  # fmt: skip
+        )
 
 
 class NamesWorkload(Workload):

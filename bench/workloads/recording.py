@@ -25,7 +25,7 @@ from quorate.router.client.openers import Openers
 _LEVELS: Final = {
     Read.LINEARIZABLE: "linearizable", Read.SEQUENTIAL: "sequential", Read.STALE: "stale",
     Read.CAUSAL: "sequential",
-}  # fmt: skip
+}
 """A causal read is at least a sequential one."""
 _SINGLE: Final = {"add_all": "add", "discard_all": "remove"}
 """Methods of a set that take a list: with one element they are recorded as the operation on it."""
@@ -66,7 +66,7 @@ class RecordingClient(Openers):
     def __init__(
         self, namespace: str, port: ClientPort, recorder: Recorder, client: str, names: Iterable[str],
         granted: Granted = lambda grant, kind, name: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(namespace, port)
         self._recorder: Final = recorder
         self._client: Final = client
@@ -91,7 +91,7 @@ class RecordingClient(Openers):
     async def record(
         self, kind: str, name: str, op: str, args: list[Any], call: Callable[[], Awaitable[Any]],
         read: ReadLevel | None = None, **more: Any,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         """Makes a call and records it."""
         process = self._free.pop() if self._free else self._new()
         if OPERATIONS[kind][op].is_query:

@@ -16,7 +16,7 @@ ENDS: Final = {"first": False, "last": True, "pop_first": False, "pop_last": Tru
 NEIGHBOURS: Final = {
     "floor": lambda found, key: found <= key, "ceiling": lambda found, key: found >= key,
     "lower": lambda found, key: found < key, "higher": lambda found, key: found > key,
-}  # fmt: skip
+}
 """What must be true of a neighbour."""
 
 

@@ -126,7 +126,7 @@ class TransactionWorkload(Workload):
             [*ORDERS, "compare_and_set", key, seen.get((*ORDERS, key), "none"), new],
             [*TAGS, "add", key], [*TAGS, "remove", key],
             [*JOBS, "offer", new], [*JOBS, "poll"], [*JOBS, "poll"],
-        ]  # fmt: skip
+        ]
         return random.choice(changes)
 
     # --- Calls ----------------------------------------------------------------------------------------
@@ -140,7 +140,7 @@ class TransactionWorkload(Workload):
         outcome: Outcome = await (
             client.record("together", self.name, op, [steps], make)
             if isinstance(client, RecordingClient) else make()
-        )  # fmt: skip
+        )
         self._note(op, steps, outcome)
         return outcome
 
@@ -206,7 +206,7 @@ def _reads() -> list[Spelled]:
     return [
         [*STOCK, "get"], [*STATE, "get"], [*JOBS, "peek"], [*JOBS, "size"], [*AUDIT, "size"],
         *([*ORDERS, "get", key] for key in KEYS), *([*TAGS, "contains", key] for key in KEYS),
-    ]  # fmt: skip
+    ]
 
 
 async def _send(shop: Together, steps: list[Spelled], *, alone: bool) -> Outcome:

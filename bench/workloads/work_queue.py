@@ -80,7 +80,7 @@ class WorkQueueWorkload(Workload):
         id = await attempt(
             runtime, runtime.random.choice(LIMITS_MS),
             lambda: queue.submit(runtime.now_ms(), priority=priority, delay=delay),
-        )  # fmt: skip
+        )
         if id is not None:
             self._tasks.setdefault(id, _Known())
 

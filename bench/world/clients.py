@@ -36,7 +36,7 @@ class SimClient(Openers):
         self, *, number: int, heap: Heap, trace: Trace, seed: Seed, cluster: Cluster,
         listeners: dict[NodeId, Listener], timeout_ms: int, addresses: Sequence[str] | None = None,
         history: tuple[Recorder, Collection[str]] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``addresses`` of nodes to begin with; None: drawn by the seed. ``history``: the recorder of calls,
         and the names of the objects to record."""
         self.number: Final = number
@@ -57,12 +57,12 @@ class SimClient(Openers):
         self.core: Final = SessionCore(
             identity, self._given, seed.stream(f"session/{number}"), name=self._who,
             settings=SessionSettings(timeout_ms=timeout_ms),
-        )  # fmt: skip
+        )
         port = SimPort(self)
         super().__init__("", port)
         self.openers: Final[Openers] = self if history is None else RecordingClient(
             "", port, history[0], self._who, history[1], partial(self._granted, history[0])
-        )  # fmt: skip
+        )
         """What callers use: this client, or one that records their calls."""
         self._grants: dict[Held, Callable[[], None]] = {}
         """Grants that may be held, each with the action that records the loss of its lease."""

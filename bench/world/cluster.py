@@ -42,7 +42,7 @@ class Cluster(Computers[bytes, SimNode]):
     def __init__(
         self, heap: Heap, trace: Trace, seed: Seed, *, nodes: int, groups: int, replicas: int,
         release: Levels = OWN_LEVELS, machines: Mapping[str, Sequence[int]] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``release``: the levels that the nodes know at first. ``machines``: the versions of users' state
         machines that all nodes have."""
         super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_is_loose)
@@ -107,7 +107,7 @@ class Cluster(Computers[bytes, SimNode]):
             disk=self.disks[node], clock=self.clocks[node], network=self.network, ledgers=self.ledgers,
             sync_ms=self.sync_ms[node], failed=self._sync_failed, settings=self.settings,
             failpoints=self.failpoints, died=self._died, releases=self.releases,
-        )  # fmt: skip
+        )
 
     def arm(self, node: NodeId, point: str, hits: int) -> None:
         self.failpoints.arm(node, point, hits)
@@ -119,7 +119,7 @@ class Cluster(Computers[bytes, SimNode]):
         led = [
             (node, driver) for _, node in sorted(self.up.items())
             for _, driver in sorted(node.engine.groups.items()) if driver.leads
-        ]  # fmt: skip
+        ]
         if not led:
             return None
         node, driver = led[pick % len(led)]
@@ -329,7 +329,7 @@ def _settings(random: Random, rests: bool) -> EngineSettings:
         snapshots_received_max=random.choice((1, 4)), snapshot_silence_ms=random.choice((800, 5000)),
         apply_bytes=random.choice((1, 2000, 1 << 16)),
         answers_early=random.choice((1, 2, 64)),
-    )  # fmt: skip
+    )
 
 
 def _is_loose(section: bytes) -> bool:

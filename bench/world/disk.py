@@ -30,7 +30,7 @@ class SimBatch:
     __slots__ = (
         "_rows", "appends", "applies", "creates", "cuts", "destroys", "drops", "epochs", "hard_states",
         "round_number", "spans", "switches",
-    )  # fmt: skip
+    )
 
     def __init__(self, round_number: int) -> None:
         self.round_number: Final = round_number
@@ -54,7 +54,7 @@ class SimBatch:
         return not (
             self.appends or self.hard_states or self._rows[-1] or self.spans or self.applies or self.creates
             or self.cuts or self.epochs or self.drops or self.switches or self.destroys
-        )  # fmt: skip
+        )
 
     @property
     def changes_rows(self) -> bool:
@@ -205,7 +205,7 @@ class Disk:
     __slots__ = (
         "_rows_behind", "_stalled", "_waiting", "damaged", "durable", "live", "notes", "pending", "refusing",
         "sync_fails", "written",
-    )  # fmt: skip
+    )
 
     def __init__(self) -> None:
         self.durable = Image()
@@ -333,7 +333,7 @@ class SimStore:
                 epoch_used=image.epochs_used.get(group, 0),
             )
             for group, stored in sorted(image.replicas.items())
-        ]  # fmt: skip
+        ]
 
     def tombstones(self) -> Mapping[GroupId, ReplicaId]:
         return dict(self._disk.live.tombstones)
@@ -354,12 +354,12 @@ class SimSyncer:
 
     __slots__ = (
         "_disk", "_done", "_failed", "_heap", "_random", "_running", "_stopped", "_wanted", "delay_ms",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, heap: Heap, disk: Disk, random: Random, *, done: Callable[[int], None],
         failed: Callable[[], None], delay_ms: tuple[int, int],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._heap = heap
         self._disk = disk
         self._random = random

@@ -94,7 +94,7 @@ def _ring(random: Random, nodes: Nodes) -> Details:
     return {"pairs": [
         (order[a], order[b]) for a in range(count) for b in range(count)
         if a != b and (a - b) % count not in (1, count - 1)
-    ]}  # fmt: skip
+    ]}
 
 
 def _flapping(random: Random, nodes: Nodes) -> Details:
@@ -111,7 +111,7 @@ def _weather(random: Random, nodes: Nodes) -> Details:
         "delay_ms": random.choice((3, 20, 200)), "drop": random.choice((0, 10, 100, 300)),
         "double": random.choice((0, 30, 200)), "overtake": random.choice((0, 30, 200)),
         "reset": random.choice((0, 0, 2, 20)),
-    }  # fmt: skip
+    }
 
 
 def _slowness(random: Random, nodes: Nodes) -> Details:

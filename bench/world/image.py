@@ -178,7 +178,7 @@ class Image:
 
     __slots__ = (
         "applied", "epochs_used", "hard_states", "last_round", "logs", "replicas", "rows", "tombstones",
-    )  # fmt: skip
+    )
 
     def __init__(self) -> None:
         self.last_round = 0

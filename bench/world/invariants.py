@@ -244,7 +244,7 @@ class GroupChecks:
             disk.durable.replicas[self.group].identity.replica: True for disk in self._disks
             if self.group in disk.durable.replicas
             and disk.durable.log(self.group).holds(entry.index, entry.term)
-        }  # fmt: skip
+        }
         for index, membership in reversed(self.memberships):
             if joint_vote(membership, kept) == Vote.WON:
                 return
@@ -357,7 +357,7 @@ def quorums_overlap(one: Membership, other: Membership) -> bool:
         joint_vote(one, dict.fromkeys(side, True)) == Vote.WON
         and joint_vote(other, {voter: True for voter in voters if voter not in side}) == Vote.WON
         for size in range(1, len(voters)) for side in combinations(voters, size)
-    )  # fmt: skip
+    )
 
 
 def _digest(entry: Entry) -> int:

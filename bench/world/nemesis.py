@@ -24,7 +24,7 @@ QUIET_MS: Final = (500, 2000)
 def draw_plan(
     random: Random, nodes: Sequence[NodeId], kinds: Sequence[str], until_ms: int,
     known: Mapping[str, Kind] = KINDS,
-) -> Plan:  # fmt: skip
+) -> Plan:
     """Draws faults that begin before ``until_ms``: often of a few of the ``kinds``, sometimes of all.
     ``known`` defines the kinds."""
     if not kinds:

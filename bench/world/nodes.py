@@ -80,7 +80,7 @@ class SimNode:
         network: Network[bytes], ledgers: Ledgers, sync_ms: tuple[int, int], failed: SyncFailed,
         settings: EngineSettings, failpoints: Failpoints, died: NodeDied,
         releases: Mapping[NodeId, Levels],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.node: Final = node
         self.boot_id: Final = seed.stream(f"boot/{node}/{boot}").randbytes(16)
         self.disk: Final = disk
@@ -114,7 +114,7 @@ class SimNode:
             heap, disk, seed.stream(f"sync/{node}/{boot}"), failed=lambda: failed(node),
             done=lambda round_number: self.run(partial(self._on_synced, round_number)),
             delay_ms=sync_ms,
-        )  # fmt: skip
+        )
         self.engine = Engine(
             node=node, boot_id=self.boot_id, store=self.store, clock=clock, random=random, settings=settings
         )
@@ -269,7 +269,7 @@ class SimNode:
             ("vote_written", batch.hard_states), ("entries_written", batch.appends),
             ("flush", batch.applies), ("log_cut", batch.cuts), ("snapshot_staged", batch.epochs),
             ("snapshot_installed", batch.switches),
-        ):  # fmt: skip
+        ):
             if is_there:
                 self._passes(point)
 
@@ -291,7 +291,7 @@ class SimNode:
             replica = driver.replica
             now = (
                 replica.term, replica.role, replica.commit, replica.applied, replica.last_index, replica.id,
-            )  # fmt: skip
+            )
             before = self._seen.get(group)
             if now != before:
                 self._check_group(group, driver, now, before)

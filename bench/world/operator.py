@@ -120,7 +120,7 @@ class Operator:
         works: dict[str, Callable[[int], Work]] = {
             "join": self._join, "leave": self._leave, "lose": self._lose, "move": self._move,
             "new_group": self._new_group, "merge": self._merge, "upgrade": self._install,
-        }  # fmt: skip
+        }
         if not self.done and not self._waiting:
             self._add("prepare", self._prepare(pick))
         self._add(kind, works[kind](pick))
@@ -286,7 +286,7 @@ class Operator:
                 others = [
                     other for other in _active(state)
                     if group == SYSTEM_GROUP or other not in _nodes(state.placements[group])
-                ]  # fmt: skip
+                ]
                 yield from self._replace(group, node, self._random.choice(others) if others else None)
             state = yield None if groups else forget_record(node)
 
@@ -391,4 +391,4 @@ def _can_spare(state: ClusterState, node: NodeId) -> bool:
     return all(
         sum(one.role == ReplicaRole.VOTER for one in placed) >= 3
         for placed in state.placements.values() if node in _nodes(placed)
-    )  # fmt: skip
+    )

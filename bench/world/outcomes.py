@@ -70,7 +70,7 @@ class Outcome:
 def play(
     number: int, setting: Setting, *, echo: Callable[[str], None] | None = None, plan: Plan | None = None,
     twice: bool = False, history: list[str] | None = None,
-) -> Outcome:  # fmt: skip
+) -> Outcome:
     """Runs a seed and judges its history. ``twice``: runs it again; a different trace is a violation, too.
     ``history`` receives the lines of the history."""
     began = time.perf_counter()
@@ -91,7 +91,7 @@ def play(
         world.heap.steps, world.heap.now_ms, world.calls_of, world.nemesis.begun,
         world.cluster.failpoints.struck, judged, violation,
         () if violation is None else tuple(world.trace.tail),
-    )  # fmt: skip
+    )
 
 
 def judge(number: int, setting: Setting) -> Outcome:

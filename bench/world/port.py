@@ -146,7 +146,7 @@ class SimPort:
     async def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, deferred: bool = False, carry_on: bool = False,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         if self.gathering.step is not None:
             return await self.gathering.step.command(ref, op, args, body, deferred)
         pause = Future()
@@ -155,7 +155,7 @@ class SimPort:
             owner.now_ms(), ref, op, args, body, key=key, partition=partition, deferred=deferred,
             carry_on=carry_on,
             token=pause,
-        )  # fmt: skip
+        )
         return await self._answer(call, pause)
 
     async def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Answer:
@@ -178,7 +178,7 @@ class SimPort:
     async def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, read: ReadLevel | None = None,
-    ) -> Answer | None:  # fmt: skip
+    ) -> Answer | None:
         if self.gathering.step is not None:
             return await self.gathering.step.query(ref, op, args, body)
         pause = Future()
@@ -192,11 +192,11 @@ class SimPort:
         self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
         prefix: bytes | None = None, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> WatchPort:  # fmt: skip
+    ) -> WatchPort:
         return SimWatch(
             self._owner, ref, after=after, key=key, prefix=prefix, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )
 
     async def delete(self, ref: Reference) -> bool:
         pause = Future()

@@ -45,17 +45,17 @@ _LEVEL_OF_TRACES: Final = 4
 _LEVEL_OF_WITHDRAWALS: Final = 5
 _RECORDS: Final = dict.fromkeys(range(Kind.COMMAND, Kind.MOVE), LEVEL_MIN) | {
     Kind.MOVE: LEVEL_OF_CHANGES, Kind.COMPARE: _LEVEL_OF_MACHINES,
-}  # fmt: skip
+}
 _SYSTEM_OPERATIONS: Final = {
     SystemOp.FOUND: LEVEL_MIN, SystemOp.NODE: LEVEL_MIN,
     **dict.fromkeys(range(SystemOp.ADMIT, SystemOp.RECOVER + 1), LEVEL_OF_CHANGES),
     SystemOp.ACCESS: LEVEL_OF_ACCESS,
-}  # fmt: skip
+}
 _SECTIONS: Final = {
     **dict.fromkeys(range(SectionKind.RAFT, SectionKind.ADMIN_REPLY + 1), LEVEL_MIN),
     SectionKind.REPORT_ASK: LEVEL_OF_CHANGES, SectionKind.REPORT: LEVEL_OF_CHANGES,
     SectionKind.TRACES: _LEVEL_OF_TRACES, SectionKind.WITHDRAWN: _LEVEL_OF_WITHDRAWALS,
-}  # fmt: skip
+}
 _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
     HOST_ID: {
         **dict.fromkeys(range(HostTable.META, HostTable.HISTORY + 1), LEVEL_MIN),
@@ -67,7 +67,7 @@ _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
         **dict.fromkeys(range(machine.MEMBERS, machine.SETTINGS + 1), LEVEL_OF_CHANGES),
         machine.ACCESS: LEVEL_OF_ACCESS,
     },
-}  # fmt: skip
+}
 """The tables of a group's host and of group 0. Others belong to primitives, whose commands are checked."""
 
 

@@ -49,7 +49,7 @@ class World:
     def __init__(
         self, number: int, setting: Setting, echo: Callable[[str], None] | None = None,
         plan: Plan | None = None, history: Callable[[str], object] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.setting: Final = setting
         self.seed: Final = Seed(number)
         self.heap: Final = Heap()
@@ -58,7 +58,7 @@ class World:
             self.heap, self.trace, self.seed, nodes=setting.nodes, groups=setting.groups,
             replicas=setting.replicas, release=self._draw_release(),
             machines={"Tally": [1]} if "machine" in setting.workloads else {},
-        )  # fmt: skip
+        )
         self.workloads: Final = [make_workload(name) for name in setting.workloads]
         write = history if echo is None or history is None else self._repeated_in_trace(history)
         self._recorder = write and Recorder(write, lambda: self.heap.now_ms * 1000, seed=number)
@@ -143,7 +143,7 @@ class World:
         if UPGRADE in kinds:
             random = self.seed.stream("upgrade")
             plan.append(Fault(random.randint(QUIET_MS[0], max(QUIET_MS[0], until_ms)), UPGRADE, 0,
-                              KINDS[UPGRADE].draw(random, nodes)))  # fmt: skip
+                              KINDS[UPGRADE].draw(random, nodes)))
         return tuple(sorted(plan, key=lambda fault: fault.at_ms))
 
     # --- Phases -------------------------------------------------------------------------------------
@@ -217,7 +217,7 @@ class World:
             number=self._made, heap=self.heap, trace=self.trace, seed=self.seed, cluster=self.cluster,
             listeners=self._listeners, timeout_ms=self._timeout_ms,
             history=None if self._recorder is None else (self._recorder, self._recorded),
-        )  # fmt: skip
+        )
         client.may_lose_leases = not self._is_calm
         self.clients.append(client)
         return client
@@ -346,7 +346,7 @@ class World:
 def run_seed(
     number: int, setting: Setting | None = None, echo: Callable[[str], None] | None = None,
     plan: Plan | None = None,
-) -> World:  # fmt: skip
+) -> World:
     """Runs a seed. Raises one of ``VIOLATIONS`` if something does not hold."""
     world = World(number, setting if setting is not None else Setting(), echo, plan)
     world.run()

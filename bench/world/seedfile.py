@@ -42,7 +42,7 @@ class SeedFile:
         head = {
             "format": FORMAT, "version": VERSION, "product": self.product, "seed": self.number,
             "setting": self.setting.as_plain(), "digest": self.digest, "violation": self.violation,
-        }  # fmt: skip
+        }
         faults = [
             json.dumps({"at_ms": one.at_ms, "kind": one.kind, "last_ms": one.last_ms, **one.details})
             for one in self.plan or ()
@@ -71,7 +71,7 @@ def decode(text: str) -> SeedFile:
         return SeedFile(
             _typed(plain, "product", str), _typed(plain, "seed", int), setting, plan,
             _typed(plain, "digest", str), plain.get("violation"),
-        )  # fmt: skip
+        )
     except KeyError as error:
         raise SeedFileError(f"{error.args[0]!r} is missing") from None
     except (TypeError, AttributeError) as error:

@@ -14,17 +14,17 @@ from quorate.bench.world.faults import CHANGES, KINDS, UPGRADE, USUAL
 TIMED: Final = frozenset({
     "lock", "election", "key", "presence", "reads", "semaphore", "read_write_lock", "group", "barrier",
     "kv-lease", "etcd-lease",
-})  # fmt: skip
+})
 """Workloads whose checks rely on clocks. They cannot run with clocks that jump."""
 EVER_KNOWN: Final = frozenset({
     "bounded", "conditions", "counter", "election", "key", "list", "lock", "names", "presence", "queue",
     "reads", "register", "set", "together", "value", "watch", "watch-log", "watch-log-pinned",
-})  # fmt: skip
+})
 """Workloads that hold with every release. Only they run where nodes begin with a former one."""
 SIZES: Final = {
     "nodes": (1, 9), "groups": (1, 64), "replicas": (1, 9), "clients": (0, 100), "callers": (0, 100),
     "names": (0, 20_000), "fault_ms": (0, 3_600_000), "heal_ms": (1, 3_600_000),
-}  # fmt: skip
+}
 """The lowest and highest value of each number."""
 
 
@@ -69,7 +69,7 @@ class Setting:
             nodes=nodes, groups=random.choice((1, 2, 3)), replicas=random.choice((3, nodes)),
             clients=random.randint(2, 5), callers=random.choice((1, 2, 3)), workloads=workloads,
             fault_ms=random.choice((3000, 8000)), faults=tuple(sorted(faults)),
-        )  # fmt: skip
+        )
 
     def as_plain(self) -> dict[str, Any]:
         """The settings as a seed file has them."""

@@ -158,7 +158,7 @@ class Listener:
                 welcome = Welcome(
                     VERSION, shard_map.cluster_id, self.node.node, self.node.boot_id, shard_map.version,
                     None if is_plain else CAPABILITIES,
-                )  # fmt: skip
+                )
                 wire.to_client(wire.protocol.sending(encode_welcome(welcome)))
                 engine.client_opened(number, audit.Caller("simulated"))
             else:

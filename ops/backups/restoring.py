@@ -131,7 +131,7 @@ class Reading:
         return Summary(
             self._reader.path, self._about["cluster"], self._about["time"], len(groups) - 1,
             sum(one.entries for one in groups), sum(one.size for one in groups),
-        )  # fmt: skip
+        )
 
 
 def newest(path: Path) -> Path:

@@ -55,7 +55,7 @@ class _Lost(Exception):
 
 async def save(
     client: Client, target: Path, *, keep: int | None = None, tell: Callable[[str], object] = lambda _: None
-) -> Saved:  # fmt: skip
+) -> Saved:
     """Saves a backup to the file ``target``, or as a new file into the directory ``target``. Backups in a
     directory share the rows that have not changed. A file that exists is replaced once the new one is
     complete.

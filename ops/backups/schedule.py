@@ -88,7 +88,7 @@ class Schedule:
 
     def __init__(
         self, plan: Plan, name: str, address: str, node: ClusterNode, tls: Tls | None = None
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``address`` is that of the node ``name`` for clients. ``tls`` are the node's certificates."""
         self._plan: Final = plan
         self._name: Final = name
@@ -113,7 +113,7 @@ class Schedule:
         outcome: dict[str, Any] = {
             "node": self._name, "began": time.time(), "ended": None, "path": None, "bytes": None,
             "written": None, "error": None, "saved": last.get("saved"),
-        }  # fmt: skip
+        }
         if await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:
             return  # Perhaps another node leads by now.
         async with trio.open_nursery() as nursery:
@@ -152,7 +152,7 @@ class Schedule:
             *([] if lower is None else [lower, "-n", "10"]), sys.executable, "-P", "-m", "quorate",
             "snapshot", "save", str(self._plan.directory), "--keep", str(self._plan.keep),
             "--url", self._url, "-w", "json",
-        ]  # fmt: skip
+        ]
         for flag, file in (("ca", self._tls.ca), ("cert", self._tls.cert), ("key", self._tls.key)):
             if file is not None:
                 command += [f"--tls-{flag}", str(file)]

@@ -43,7 +43,7 @@ async def show(*, common: Common = DEFAULTS) -> int:
     return await write_result(common.write, Answer({
         "on": access["on"], "you": access["you"] or None, "users": len(access["users"]),
         "without_user": dict(strangers), "unknown_names": dict(names),
-    }, parts=True))  # fmt: skip
+    }, parts=True))
 
 
 @app.command

@@ -17,7 +17,7 @@ from quorate.router.client.client import Client
 _PARTIES: Final = Option(
     "parties", Positive | None, None,
     "Number of parties, 2 by default, if this command creates the barrier; it must match an existing one.",
-)  # fmt: skip
+)
 
 commands: Final = Commands(Barrier, opening=(_PARTIES,))
 app: Final = commands.app
@@ -27,7 +27,7 @@ app: Final = commands.app
 def run(
     name: str, /, *command: CommandLine, parties: Positive | None = None,
     session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Wait for all parties, run COMMAND, and wait until the commands of all parties have ended.
 
     Example: quorate barrier run step-1 --parties 3 -- ./migrate

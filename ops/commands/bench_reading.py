@@ -61,7 +61,7 @@ Output = Annotated[Path | None, Parameter(name=["--output", "-o"])]
 def compare(
     old: Path, new: Path | None = None, /, *, threshold: Percentage = THRESHOLD, base: str | None = None,
     changed: Flag = False, write: Written = "table",
-) -> int:  # fmt: skip
+) -> int:
     """Compare two runs, or the systems of one run.
 
     Exit code 1: a figure is worse.
@@ -203,7 +203,7 @@ def _row(line: Compared, load: str) -> dict[str, Any]:
         "subject": line.subject, "workload": line.shape.workload, "load": load,
         "shape": msgspec.to_builtins(line.shape), "figure": line.figure, "old": _side(line.old),
         "new": _side(line.new), "change": line.change, "verdict": str(line.verdict),
-    }  # fmt: skip
+    }
 
 
 def _side(spread: Spread) -> dict[str, Any]:
@@ -227,7 +227,7 @@ def _columns(base: str | None) -> Columns:
     return (
         "workload", "load", Column("subject", title=peer), "figure", Column("old", _with_noise, theirs),
         Column("new", _with_noise, ours), Column("change", _change), "verdict",
-    )  # fmt: skip
+    )
 
 
 def _with_noise(side: dict[str, Any]) -> str:

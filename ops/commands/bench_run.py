@@ -51,7 +51,7 @@ def run(
     rate: Rate | None = None, seconds: Seconds = 2.0, warm_up: Seconds = 1.0, repeats: Positive = 1,
     groups: Groups = (16,), value_bytes: Counts | None = None, keys: Positive = 1000, nodes: Positive = 3,
     tls: bool = False, data: Directory | None = None, output: Output = None,
-) -> int:  # fmt: skip
+) -> int:
     """Measure systems one after the other, and save the results.
 
     Options that take a list are measured in all combinations. Each system, number of groups and repeat gets
@@ -104,7 +104,7 @@ def run(
         wanted = shapes(
             workloads, callers=callers, groups=groups, value_bytes=value_bytes, rate=rate, nodes=nodes,
             keys=keys,
-        )  # fmt: skip
+        )
     except ValueError as error:
         raise UsageError(str(error)) from None
     asked = _asked(subjects or USUAL, tls=tls)
@@ -119,7 +119,7 @@ def run(
             seconds=seconds, warm_up=warm_up, repeats=repeats, groups=groups, value_bytes=value_bytes,
             keys=keys, nodes=nodes, data=data,
         ),
-    )  # fmt: skip
+    )
     plan = _plan(asked, known, wanted, Plan(repeats=repeats, seconds=seconds, warm_up=warm_up))
     try:
         _execute(plan, known, path, data)

@@ -43,7 +43,7 @@ async def busiest(*, limit: Positive = SHOWN, common: Common = DEFAULTS) -> int:
         *(_of_primitive("primitive", one) for one in primitives),
         *(_of_primitive("key", one) for one in keys),
         *({"what": "client", **one, **clients.get(one["session"], {"name": None})} for one in sessions),
-    ]  # fmt: skip
+    ]
     if common.write in ("table", "simple"):
         rows = [{**row, "more": _more(row)} for row in rows]
     write_rows(common.write, _COLUMNS, rows)
@@ -85,7 +85,7 @@ def _of_primitive(what: str, one: Mapping[str, Any]) -> dict[str, Any]:
     return {
         "what": what, "calls_s": one["calls_s"], "name": name, "type": one["type"], "key": one["key"] or None,
         "namespace": namespace,
-    }  # fmt: skip
+    }
 
 
 def _more(row: Mapping[str, Any]) -> str:

@@ -53,7 +53,7 @@ def ca(
 def node(
     name: str, /, *, host: Annotated[Sequence[str], Parameter(metavar="HOST", read=str, repeats=True)] = (),
     directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False, write: Written = "table",
-) -> int:  # fmt: skip
+) -> int:
     """Create the certificate and the key of a node.
 
     Parameters
@@ -81,7 +81,7 @@ def node(
 def client(
     name: str, /, *, directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False,
     write: Written = "table",
-) -> int:  # fmt: skip
+) -> int:
     """Create the certificate and the key of a client. Nodes refuse it at their peer port.
 
     Parameters
@@ -128,7 +128,7 @@ def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: Written = "tab
         "file": str(directory / "ca.crt"),
         "revoked": count,
         "file_without_list": str(directory / CERTIFICATES_ONLY),
-    })  # fmt: skip
+    })
     return DONE
 
 
@@ -144,5 +144,5 @@ def _show(write: Format, issued: Issued) -> int:
         "key": str(issued.key),
         "hosts": list(issued.names),
         "expires": issued.expires.date().isoformat(),
-    })  # fmt: skip
+    })
     return DONE

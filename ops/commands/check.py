@@ -32,7 +32,7 @@ def history(
     file: Path, /, *, html: Path | None = None, seconds: Seconds = SECONDS,
     memory_mb: Positive = int(MEMORY_MB),
     write: Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)] = "table",
-) -> int:  # fmt: skip
+) -> int:
     """Check whether a correct cluster could have given the answers in a recorded history.
 
     Exit code 0: it could. 1: it could not, or a limit ended the check without a result.
@@ -130,5 +130,5 @@ def _row(judgement: Judgement) -> dict[str, Any]:
         "calls": judgement.calls, "seconds": round(judgement.seconds, 3), "reason": judgement.reason,
         "line": None if blocked is None else blocked.line,
         "window": [call.line for call in judgement.window],
-    }  # fmt: skip
+    }
     return dict(row)

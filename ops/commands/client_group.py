@@ -30,7 +30,7 @@ def join(
     name: str, id: str, /, *command: CommandLine, metadata: str | None = None, text: Flag = False,
     session_timeout: Seconds = SESSION_TIMEOUT_S, stay: Seconds | None = None, grace: Seconds = GRACE_S,
     common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Join a group, run COMMAND, and leave.
 
     Example: quorate client-group join web web-1 --metadata '{"port": 8080}' -- ./server

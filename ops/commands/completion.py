@@ -146,7 +146,7 @@ async def _names(offered: Offer, prefix: str) -> list[str]:
     common = Common(
         url=given("url"), context=given("context"),
         tls_ca=given("tls_ca"), tls_cert=given("tls_cert"), tls_key=given("tls_key"),
-    )  # fmt: skip
+    )
     found: list[str] = []
     try:
         if offered.names_of == "context":

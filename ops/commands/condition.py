@@ -25,7 +25,7 @@ CLAIMS_SHOWN: Final = 3
 _TITLES: Final = {
     "bad": "Some calls wait or fail", "warning": "The cluster serves, but something needs attention",
     "info": "The cluster is healthy", "good": "The cluster is healthy",
-}  # fmt: skip
+}
 _WORDS: Final = {"bad": "CALLS WAIT", "warning": "AT RISK", "info": "healthy", "good": "healthy"}
 
 
@@ -45,15 +45,15 @@ def _sessions(claims: Sequence[Row]) -> str:
 
 WAITING: Final = (
     "type", "name", Column("key"), Column("holders", _sessions, "held by"), Column("waiting", _sessions),
-)  # fmt: skip
+)
 SLOW: Final = (
     Column("at", _clock, "time"), Column("operation", title="slow call"), Column("calls"),
     Column("total_ms", _ms, "took"), Column("where", title="mostly in"), "group", "node",
-)  # fmt: skip
+)
 _PARTS: Final = {
     "queue_ms": "queue", "sync_ms": "the leader's disk", "replication_ms": "network, other disks",
     "apply_ms": "the operation", "wait_ms": "waiting for the state", "read_ms": "the operation",
-}  # fmt: skip
+}
 
 
 _NO_JOURNAL: Final = {"seconds": (), "events": (), "slow": ()}
@@ -107,7 +107,7 @@ class Condition:
             },
             "waiting": [row for one in sections["contended"] for row in _by_key(one, clients)],
             "slow": [_slow(call) for call in list(sections["slow"].values())[-SLOW_MAX:]],
-        }  # fmt: skip
+        }
 
 
 def _by_key(one: Mapping[str, Any], clients: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

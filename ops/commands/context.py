@@ -31,7 +31,7 @@ _COLUMNS: Final = ("name", "current", "url")
 def add(
     name: str, url: str, /, *, tls_ca: Path | None = None, tls_cert: Path | None = None,
     tls_key: Path | None = None, token_file: Path | None = None, replace: Flag = False,
-) -> int:  # fmt: skip
+) -> int:
     """Give a cluster a name. The first one is used from then on.
 
     Parameters

@@ -28,7 +28,7 @@ app: Final = commands.app
 def run(
     name: str, /, *command: CommandLine, data: str | None = None, text: Flag = False,
     session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Wait to become the leader, run COMMAND, and resign.
 
     Example: quorate election run scheduler -- ./scheduler
@@ -68,7 +68,7 @@ def run(
     return run_holding(
         "leadership of", name, command, hold, common, session_timeout=session_timeout, grace=grace,
         lost_by=(Deposed,),
-    )  # fmt: skip
+    )
 
 
 @commands.query

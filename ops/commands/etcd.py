@@ -60,7 +60,7 @@ Lease = Annotated[int, read_by(_read_lease, "ID")]
 async def put(
     entries: Etcd, key: str, value: str, /, *, lease: Lease | None = None,
     if_revision: Annotated[Revision | None, Condition] = None,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Set the value of a key, and print its revision.
 
     With a condition it prints nothing. Exit code 4: the condition is not met.
@@ -86,7 +86,7 @@ async def put(
 async def get(
     entries: Etcd, key: str, /, *, prefix: Flag = False, revision: Revision | None = None,
     limit: Positive | None = None,
-) -> Answer | Rows | None:  # fmt: skip
+) -> Answer | Rows | None:
     """Print the value of a key.
 
     -w json also prints its revisions and its lease. Exit code 3: the key does not exist.
@@ -150,7 +150,7 @@ async def remove(entries: Etcd, key: str, /, *, prefix: Flag = False) -> Answer:
 async def watch(
     entries: Etcd, key: str | None = None, /, *, prefix: Flag = False, revision: Revision | None = None,
     count: Positive | None = None, common: Common = DEFAULTS,
-) -> int:  # fmt: skip
+) -> int:
     """Print changes as they happen, until interrupted.
 
     Parameters

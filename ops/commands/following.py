@@ -32,7 +32,7 @@ _KIND_WIDTH: Final = 8
 async def until_ended(
     common: Common, rows: AsyncGenerator[Row, None], take: Callable[[Row], Awaitable[None]], *,
     count: int | None,
-) -> int:  # fmt: skip
+) -> int:
     """Calls ``take`` with each row until ``count`` rows, a signal, the time limit or the end of ``rows``.
     Returns the exit code: the time limit is an error only if ``count`` rows were expected."""
     ended: list[int] = []
@@ -90,7 +90,7 @@ count
 def declare_watch(
     commands: Commands[Any], *, keyed: bool = False, listed: bool = True, always_previous: bool = False,
     has_paths: bool = False,
-) -> None:  # fmt: skip
+) -> None:
     """Adds the command ``watch`` to a type. ``keyed`` adds ``--key`` and ``--prefix``, ``listed`` adds
     ``--initial``, ``has_paths`` adds ``--path``. ``always_previous`` prints the former values without
     ``--previous``."""
@@ -103,7 +103,7 @@ def declare_watch(
         path: str = "/", revision: Revision | None = None, position: PositionOption | None = None,
         initial: Flag = False, previous: Flag = False, count: Positive | None = None,
         common: Common = DEFAULTS,
-    ) -> int:  # fmt: skip
+    ) -> int:
         if type(prefix) is int:
             raise UsageError("--prefix does not work with integers; use --key")
         chosen = {"key": key, "prefix": prefix} if keyed else {"path": path} if has_paths else {}
@@ -117,7 +117,7 @@ def declare_watch(
     missing = [name for name, has in (
         ("key", keyed), ("prefix", keyed), ("path", has_paths), ("initial", listed),
         ("previous", has_previous and not always_previous), ("revision", has_revisions),
-    ) if not has]  # fmt: skip
+    ) if not has]
     declared = signature(watch)
     kept = [one for name, one in declared.parameters.items() if name not in missing]
     watch.__signature__ = declared.replace(parameters=kept)  # type: ignore[attr-defined]

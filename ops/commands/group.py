@@ -24,7 +24,7 @@ app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.
 _GROUPS: Final = (
     "group", Column("leader"), Column("replicas"), Column("term"), Column("first"), Column("commit"),
     Column("applied"), Column("sessions"), Column("primitives"),
-)  # fmt: skip
+)
 _REPLICAS: Final = ("replica", "node", Column("match"), Column("behind"), Column("snapshot"))
 _BYTES: Final = ("overlay_bytes", "cache_bytes")
 _FIRST: Final = (
@@ -48,7 +48,7 @@ async def ls(*, common: Common = DEFAULTS) -> int:
         raise Failure(
             f"no leader answered for group {', '.join(missing)}: look for nodes that are down with "
             "`quorate status`, or try again", UNAVAILABLE
-        )  # fmt: skip
+        )
     return DONE
 
 
@@ -74,7 +74,7 @@ async def show(group: Whole, /, *, common: Common = DEFAULTS) -> int:
             "snapshot": one["replica"] in report["needs_snapshot"],
         }
         for one in report["replicas"]
-    ]  # fmt: skip
+    ]
     record = {**report, "leader": node_name(shard_map, report["leader"])}
     if common.write in ("json", "jsonl"):
         return await write_result(common.write, Answer({**record, "replicas": replicas}))

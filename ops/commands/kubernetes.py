@@ -28,7 +28,7 @@ async def node(
     data: Annotated[Path, Parameter(metavar="DIR")] = DATA, zone: str = "",
     restore: Annotated[Path | None, Parameter(metavar="DIR|FILE")] = None, pod: str | None = None,
     namespace: str | None = None, server: Server = None,
-) -> int:  # fmt: skip
+) -> int:
     """Run the node of a stateful set's pod until interrupted.
 
     The first pods found the cluster, later ones join it. A pod whose volume was lost takes its former place
@@ -70,7 +70,7 @@ async def node(
 async def leave(
     *, hosts: Hosts, config: Path = CONFIG, pod: str | None = None, namespace: str | None = None,
     server: Server = None,
-) -> int:  # fmt: skip
+) -> int:
     """Before a pod stops: move its node's data to the others, if the pod does not come back.
 
     A pod that only restarts keeps its place, and the command ends at once.
@@ -105,7 +105,7 @@ async def leave(
 async def controller(
     *, image: str, namespace: str | None = None, all_namespaces: bool = False, server: Server = None,
     log_level: logs.Level = "info",
-) -> int:  # fmt: skip
+) -> int:
     """Look after the resources Cluster, Primitive and Backup of a namespace, until interrupted.
 
     Several controllers may run: one of them works, and another one takes over when it fails. For clusters
@@ -132,7 +132,7 @@ async def controller(
     api, space = connect(server), own_namespace(namespace)
     return await run(api, space, Controller(
         api, space, image, with_environment(Tls()), everywhere=all_namespaces
-    ))  # fmt: skip
+    ))
 
 
 def _read(config: Path, data: Path, zone: str) -> Options:

@@ -33,7 +33,7 @@ def _parts(key: Any, entry: KvEntry) -> Row:
     return {
         "key": key, "value": entry.value, "revision": entry.revision, "created": entry.created,
         "changes": entry.changes, "lease": entry.lease,
-    }  # fmt: skip
+    }
 
 
 # --- Entries ----------------------------------------------------------------------------------------------
@@ -44,7 +44,7 @@ async def put(
     entries: Kv, key: KeyArgument, value: ValueArgument, /, *, lease: Positive | None = None,
     if_absent: Annotated[Flag, Condition] = False,
     if_revision: Annotated[Revision | None, Condition] = None,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Set the value of a key, and print its revision.
 
     With a condition it prints nothing. Exit code 4: the condition is not met.
@@ -92,7 +92,7 @@ async def items(
     entries: Kv, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
     prefix: Prefix | None = None, revision: Revision | None = None, limit: Positive | None = None,
     reverse: Flag = False,
-) -> Rows:  # fmt: skip
+) -> Rows:
     """List entries in order, all as they were at one revision.
 
     Parameters
@@ -158,7 +158,7 @@ async def remove(
 async def remove_range(
     entries: Kv, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
     prefix: KeyArgument | None = None,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Remove all entries of a range, or those with a prefix, at once.
 
     Exit code 3: there are none.

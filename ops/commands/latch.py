@@ -12,7 +12,7 @@ from quorate.primitives.latch import Latch
 _COUNT: Final = Option(
     "count", Positive | None, None,
     "First count, 1 by default, if this command creates the latch; an existing one must have the same.",
-)  # fmt: skip
+)
 
 commands: Final = Commands(Latch, opening=(_COUNT,))
 app: Final = commands.app

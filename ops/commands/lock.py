@@ -28,7 +28,7 @@ def run(
     also: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
     delay: Seconds | None = None, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S, common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Acquire a lock, run COMMAND, and release the lock.
 
     Example: quorate lock run backup -- rsync -a /home nas:
@@ -79,7 +79,7 @@ def run(
     return run_holding(
         "locks" if also else "lock", ", ".join(names), command, holding(ask), common,
         session_timeout=session_timeout, grace=grace, job=job,
-    )  # fmt: skip
+    )
 
 
 @commands.query

@@ -34,7 +34,7 @@ async def put(
     prev: Flag = False, if_absent: Annotated[Flag, Condition] = False,
     if_revision: Annotated[Revision | None, Condition] = None,
     if_value: Annotated[ValueArgument, Condition] = ABSENT,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Set the value of a key, and print its revision.
 
     With a condition it prints nothing. Exit code 4: the condition is not met.
@@ -90,7 +90,7 @@ async def get(entries: Map, key: KeyArgument, /) -> Answer | None:
 async def remove(
     entries: Map, key: KeyArgument, /, *, if_revision: Annotated[Revision | None, Condition] = None,
     if_value: Annotated[ValueArgument, Condition] = ABSENT,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Remove a key.
 
     Exit code 3: the key does not exist. 4: a condition is not met.
@@ -239,4 +239,4 @@ declare_watch(commands, keyed=True)
 def _parts(entry: Entry) -> Row:
     return {
         "value": entry.value, "revision": entry.revision, "created": entry.created, "expires": entry.expires
-    }  # fmt: skip
+    }

@@ -41,7 +41,7 @@ def _labels(labels: Mapping[str, str] | None) -> str:
 _MEMBERS: Final = (
     "node", "name", "state", Column("connected"), Column("replicas"), Column("leaderships", title="leads"),
     Column("labels", _labels), Column("client"), Column("peer"),
-)  # fmt: skip
+)
 
 
 @app.command
@@ -138,7 +138,7 @@ def _certificate(own: Tls, name: str, host: str) -> list[str]:
     return [
         "--tls-cert", str(folder / f"{name}.crt"), "--tls-key", str(folder / f"{name}.key"),
         "--tls-ca", str(ca),
-    ]  # fmt: skip
+    ]
 
 
 def _joining(common: Common, nodes: Sequence[Row], name: str, client: str, peer: str) -> str:
@@ -156,7 +156,7 @@ def _joining(common: Common, nodes: Sequence[Row], name: str, client: str, peer:
     words = [
         "quorate", "serve", "--name", name, "--data", f"./{name}", "--listen", client, "--peer", peer,
         "--join", join, *tls,
-    ]  # fmt: skip
+    ]
     if not tls and not Address(host, 0).loopback:
         words.append("--allow-plaintext")
     return shlex.join(words)

@@ -38,7 +38,7 @@ async def ls(*, common: Common = DEFAULTS) -> int:
 async def delete(
     namespace: NamespaceName | None = None, /, *, default: Flag = False, yes: Flag = False,
     common: Common = DEFAULTS,
-) -> int:  # fmt: skip
+) -> int:
     """Delete all primitives of a namespace, and print how many.
 
     Stop the programs that use it first, since a write creates a primitive again. Its quotas, and rights for

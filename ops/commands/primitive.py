@@ -23,18 +23,18 @@ TypeName = Annotated[str | None, FILLED, Parameter(metavar="TYPE")]
 _HOLDERS: Final = (
     "state", "session", Column("name", title="client"), Column("host"), Column("user"), Column("what"),
     Column("key"),
-)  # fmt: skip
+)
 _COLUMNS: Final = (
     Column("name", lambda name: name if SEPARATOR not in name else shown_name(name)), "type",
     Column("partitions", lambda count: "pinned" if not count else str(count)),
-)  # fmt: skip
+)
 
 
 @app.command
 async def ls(
     prefix: Annotated[PrimitiveName, FILLED] = "", /, *, type: TypeName = None, limit: Positive | None = None,
     common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """List primitives by name, with their types and partitions.
 
     The name of one that lies together with others is shown with their key. --together lists only these.
@@ -78,7 +78,7 @@ async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
         "partitions": 0 if description["pinned"] else len(description["partitions"]),
         "groups": sorted({one["group"] for one in description["partitions"]}),
         "deleting": description["deleting"],
-    }  # fmt: skip
+    }
     if size is not None:
         record["size"] = size
     return await write_result(common.write, Answer(record, parts=True))
@@ -112,7 +112,7 @@ async def holders(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
             "what": claim["what"] or None, "key": claim["key"] or None,
             **{part: text or None for part, text in clients.get(claim["session"], nobody).items()},
         } for claim in claims
-    ])  # fmt: skip
+    ])
     return DONE
 
 

@@ -15,7 +15,7 @@ from quorate.primitives.queue import Queue, QueueFull
 _CAPACITY: Final = Option(
     "capacity", Positive | None, None,
     "Most elements the queue may hold, if this command creates it; an existing one must have the same.",
-)  # fmt: skip
+)
 
 commands: Final = Commands(Queue, opening=(_CAPACITY,))
 app: Final = commands.app

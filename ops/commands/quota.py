@@ -23,7 +23,7 @@ _OTHERS: Final = tuple((kind, f"{kind}_quota") for kind in KINDS[1:])
 async def set_(
     namespace: NamespaceName, /, *, keys: _Limit = None, bytes: _Limit = None, waiting_calls: _Limit = None,
     watches: _Limit = None, common: Common = DEFAULTS
-) -> int:  # fmt: skip
+) -> int:
     """Limit what a namespace may use.
 
     It is counted every ten seconds. Once a limit is reached, calls that may need more are refused. Limits
@@ -63,7 +63,7 @@ async def set_(
 async def remove(
     namespace: NamespaceName, /, *, only: Literal["keys", "bytes", "waiting-calls", "watches"] | None = None,
     common: Common = DEFAULTS,
-) -> int:  # fmt: skip
+) -> int:
     """Remove the quotas of a namespace.
 
     Exit code 3: it has none.
@@ -98,6 +98,6 @@ async def ls(*, common: Common = DEFAULTS) -> int:
     shown = [
         column for used, quota in _OTHERS for column in (used, quota)
         if common.write != "table" or any(row.get(quota) is not None for row in rows)
-    ]  # fmt: skip
+    ]
     write_rows(common.write, (*_QUOTAS, *shown), rows)
     return DONE

@@ -23,7 +23,7 @@ app: Final = commands.app
 def read(
     name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S, common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Acquire a lock for reading, together with other readers, run COMMAND, and release the lock.
 
     Example: quorate read-write-lock read prices -- ./report
@@ -50,7 +50,7 @@ def read(
 def write(
     name: str, /, *command: CommandLine, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
     grace: Seconds = GRACE_S, common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Acquire a lock for writing, alone, run COMMAND, and release the lock.
 
     Example: quorate read-write-lock write prices -- ./update
@@ -76,7 +76,7 @@ def write(
 def _run(
     how: str, name: str, command: Sequence[str], common: Naming, *, no_wait: bool, session_timeout: float,
     grace: float,
-) -> int:  # fmt: skip
+) -> int:
     name = common.full_name(name)
     if not command:
         raise UsageError(f"COMMAND is missing; usage: quorate read-write-lock {how} NAME -- COMMAND ...")
@@ -101,5 +101,5 @@ async def holders(lock: ReadWriteLock, /, *, limit: Positive | None = None) -> R
         Print at most this many.
     """
     rows = ({"session": one.session, "token": one.token, "writes": one.writes}
-            async for one in first(lock.holders(), limit))  # fmt: skip
+            async for one in first(lock.holders(), limit))
     return Rows(("session", "token", "writes"), rows)

@@ -29,14 +29,14 @@ _ROOM_BYTES: Final = 32 << 20
 _COLUMNS: Final = (
     "group", Column("slots"), Column("replica"), Column("term"), Column("last", title="last entry"),
     Column("node", title="on"),
-)  # fmt: skip
+)
 
 
 def recover(
     directory: Annotated[Path, Parameter(metavar="DIR")], /, *,
     also: Annotated[Sequence[Path], Parameter(metavar="DIR", read=Path, repeats=True)] = (),
     yes: Flag = False,
-) -> int:  # fmt: skip
+) -> int:
     """Make a surviving node the whole cluster, after the majority was lost for good.
 
     Stop all nodes first. The command lists what has survived, and asks before it changes anything. What only
@@ -100,7 +100,7 @@ def _opened(path: Path) -> Iterator[tuple[StoreDirectory, RocksStore]]:
 def _recover(
     directory: StoreDirectory, store: RocksStore, others: Mapping[str, tuple[StoreDirectory, RocksStore]], *,
     yes: bool,
-) -> int | None:  # fmt: skip
+) -> int | None:
     """Returns the cluster's new incarnation, or None if the user refuses."""
     stores = {path: other for path, (_, other) in others.items()}
     survivor = Survivor(store, directory.store_id, partial(time.sleep, _PAUSE_S), stores)
@@ -145,7 +145,7 @@ def _row(one: Remains, survivors: Mapping[str, str]) -> dict[str, object]:
     term, last, node = (None, None, None) if one.is_lost else (one.term, one.last, survivors[one.source])
     return {
         "group": one.group, "slots": one.slots, "replica": replica, "term": term, "last": last, "node": node
-    }  # fmt: skip
+    }
 
 
 def _confirmed(name: str) -> bool:

@@ -26,7 +26,7 @@ def _any(value: Any) -> str:
 
 _RIGHTS: Final = (
     "role", "right", Column("namespace", _space), Column("type", _any), Column("names"),
-)  # fmt: skip
+)
 
 
 @app.command
@@ -36,7 +36,7 @@ async def set_(
     prefix: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
     name: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
     together: Annotated[str | None, FILLED, Parameter(metavar="KEY")] = None, common: Common = DEFAULTS,
-) -> int:  # fmt: skip
+) -> int:
     """Set a right of a role. Without options it is for everything; each option narrows it.
 
     A role may have several rights, one for each choice of options. The highest that fits a primitive counts.

@@ -23,7 +23,7 @@ def run(
     name: str, /, *command: CommandLine, permits: Positive | None = None, count: Positive = 1,
     no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S,
     common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Take a permit, run COMMAND, and release the permit.
 
     Example: quorate semaphore run downloads --permits 4 -- wget https://example.org/file
@@ -85,7 +85,7 @@ async def holders(semaphore: Semaphore, /, *, limit: Positive | None = None) -> 
         Print at most this many.
     """
     rows = ({"session": one.session, "token": one.token, "permits": one.count}
-            async for one in first(semaphore.holders(), limit))  # fmt: skip
+            async for one in first(semaphore.holders(), limit))
     return Rows(("session", "token", "permits"), rows)
 
 

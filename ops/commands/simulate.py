@@ -67,7 +67,7 @@ async def simulate(
     heal_ms: Positive | None = None, sessions_ms: Numbers | None = None, jobs: Positive = 1,
     twice: Flag = False, verbose: Flag = False, record: Path | None = None, history: Path | None = None,
     shrink: Flag = False, write: Written | None = None,
-) -> int:  # fmt: skip
+) -> int:
     """Run whole clusters in one process, with simulated clocks, networks, disks and faults.
 
     The seed decides everything, so a run can be repeated exactly. Options that you leave out are chosen by
@@ -122,7 +122,7 @@ async def simulate(
         "nodes": nodes, "groups": groups, "replicas": replicas, "clients": clients, "callers": callers,
         "workloads": workloads, "faults": faults, "fault_ms": fault_ms, "heal_ms": heal_ms,
         "sessions_ms": sessions_ms, "names": names,
-    }  # fmt: skip
+    }
     given = {name: value for name, value in named.items() if value is not None}
     if sum(one is not None for one in (seed, seeds, replay)) != 1:
         raise UsageError("give one of --seed, --seeds and --replay")
@@ -169,7 +169,7 @@ def _setting(number: int, given: dict[str, Any]) -> Setting:
 def _one(
     file: SeedFile, replayed: Path | None, twice: bool, verbose: bool, record: Path | None,
     history: Path | None, shrinks: bool,
-) -> int:  # fmt: skip
+) -> int:
     lines: list[str] = []
     outcome = play(
         file.number, file.setting, plan=file.plan, twice=twice, echo=_echo(verbose), history=lines
@@ -306,7 +306,7 @@ def _failure(outcome: Outcome) -> str:
     return "\n".join([
         *tail, f"quorate: seed {outcome.number} failed: {_first_line(outcome)}",
         f"repeat it with: {repeat_command(outcome.number, outcome.setting)}",
-    ])  # fmt: skip
+    ])
 
 
 class Totals:
@@ -337,7 +337,7 @@ class Totals:
         sums = {
             "seeds": self.seeds, "failures": self.failures, **self._sums, "seconds": round(seconds, 1),
             "seeds an hour": round(self.seeds * 3600 / seconds),
-        }  # fmt: skip
+        }
         for name, count in sums.items():
             yield {"what": "run", "name": name, "count": count}
         for what, counts in self._named.items():

@@ -22,7 +22,7 @@ app: Final = App("slot", help="Slots: find the group and node of a name or key, 
 _GROUPS: Final = ("group", "slots", Column("leader"), Column("replicas"))
 _PLACES: Final = (
     Column("partition"), "slot", "group", Column("leader"), Column("replicas")
-)  # fmt: skip
+)
 _RANGES: Final = ("first", "last", "group", "epoch", Column("leader"))
 
 
@@ -140,7 +140,7 @@ def _place(shard_map: ShardMap, slot: int, partition: int | None) -> Row:
         "partition": partition, "slot": slot, "group": group,
         "leader": node_name(shard_map, shard_map.leaders.get(group)),
         "replicas": replicas_of(shard_map, group),
-    }  # fmt: skip
+    }
 
 
 def place_of_name(shard_map: ShardMap, namespace: str, name: str) -> Row:

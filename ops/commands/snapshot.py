@@ -60,7 +60,7 @@ async def save(target: Target, /, *, keep: Positive | None = None, common: Commo
     record = {
         "path": str(saved.path), "groups": saved.groups, "entries": saved.entries, "bytes": saved.size,
         "written": saved.written,
-    }  # fmt: skip
+    }
     plain = f"{saved.path}: {saved.groups} groups, {_sized(saved.size)}; wrote {_sized(saved.written)}"
     return await write_result(common.write, Answer(record, plain))
 
@@ -90,7 +90,7 @@ async def verify(source: Target, /, *, write: Written = "table") -> int:
 def restore(
     source: Target, data: Directory, /, *, name: str, groups: Positive | None = None,
     replicas: Positive | None = None,
-) -> int:  # fmt: skip
+) -> int:
     """Create the data directory of a new cluster's first node, with everything in a backup.
 
     Start the node with `quorate serve`, and let other nodes join it. All sessions have ended, so locks are
@@ -141,7 +141,7 @@ def _described(found: Any) -> dict[str, Any]:
     return {
         "path": str(found.path), "cluster": found.cluster, "time": _moment(found.time),
         "groups": found.groups, "entries": found.entries, "bytes": found.size,
-    }  # fmt: skip
+    }
 
 
 def _line(found: Any) -> str:

@@ -19,7 +19,7 @@ TOGETHER: Final = (
            " must match."),
     Option("pinned", Flag, False,
            "Fail if it exists with partitions."),
-)  # fmt: skip
+)
 """Options for creating a sorted primitive."""
 
 
@@ -30,21 +30,21 @@ def declare_order(commands: Commands[Any], things: str, shown: Callable[[Any], R
     async def items(
         handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
         prefix: Prefix | None = None, limit: Positive | None = None, reverse: Flag = False,
-    ) -> Rows:  # fmt: skip
+    ) -> Rows:
         pages = handle.pages(start, end, prefix=prefix, limit=limit, reverse=reverse)
         return Rows(columns, rows_of(pages, shown))
 
     async def count(
         handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
         prefix: Prefix | None = None,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         found = await handle.count(start, end, prefix=prefix)
         return Answer({"name": handle.name, "count": found}, str(found))
 
     async def remove_range(
         handle: Any, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
         prefix: KeyArgument | None = None,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         check_removal(start, end, prefix)
         removed = await handle.remove_range(start, end, prefix=prefix)
         shown = Answer({"name": handle.name, "removed": removed}, str(removed))

@@ -57,7 +57,7 @@ async def serve(
     config: Path | None = None, slow_ms: Whole | None = None, tracing: Flag | None = None,
     log_level: logs.Level | None = None,
     until_eof: Flag = False,
-) -> int:  # fmt: skip
+) -> int:
     """Run one node of a cluster until interrupted.
 
     It prints "ready: HOST:PORT" when all groups have leaders and the node serves clients.
@@ -162,7 +162,7 @@ async def serve(
         tls_cert=tls_cert, tls_key=tls_key, tls_ca=tls_ca, backup=backup,
         audit=audit, clients_per_address=clients_per_address, clients_per_user=clients_per_user,
         allow_token_only=allow_token_only, cache_mib=cache_mib,
-    )  # fmt: skip
+    )
     try:
         file = None if config is None else read_file(config, with_data=data is None)
         chosen = settings(merge(flags, file))
@@ -186,7 +186,7 @@ async def dev(
     etcd_tls_min_version: Version | None = None, etcd_compact_after: Duration | None = None,
     etcd_compact_revisions: Whole | None = None,
     log_level: logs.Level = "error",
-) -> int:  # fmt: skip
+) -> int:
     """Run a cluster on this computer until interrupted, each node in its own process.
 
     It prints a line for each node, "ready: quorate://…" when the cluster serves clients, and a first command
@@ -239,7 +239,7 @@ async def dev(
         etcd_max_txn_ops=etcd_max_txn_ops, etcd_progress_interval=etcd_progress_interval,
         etcd_tls_min_version=etcd_tls_min_version, etcd_compact_after=etcd_compact_after,
         etcd_compact_revisions=etcd_compact_revisions,
-    )  # fmt: skip
+    )
     try:
         etcd_settings(for_etcd)
     except Failure as error:

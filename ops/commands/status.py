@@ -30,19 +30,19 @@ HASHES_TIMEOUT_S: Final = 600.0
 _NODES: Final = ("node", "name", "client", "peer", Column("connected"))
 _GROUPS: Final = (
     "group", "role", Column("leader"), "term", "commit", "applied", "revision", "sessions", "slots"
-)  # fmt: skip
+)
 _CLUSTER: Final = ("level", Column("spare_after_s", show_seconds, "spare after"))
 _BACKUP: Final = (
     "node", Column("began", _moment), Column("ended", _moment), Column("bytes"), Column("written"),
     Column("path"), Column("error"),
-)  # fmt: skip
+)
 _USAGE: Final = ("resident_bytes", "group_bytes", "cpu_percent", "cpu_s")
 _COUNTS: Final = ("calls", "slow", "refused", "elections_won")
 _PROCESS: Final = (
     "node", Column("resident_bytes", show_bytes, "memory"),
     Column("cpu_percent", lambda share: "-" if share is None else f"{share:g}%", "cpu"),
     "calls", "slow", "refused", Column("elections_won", title="elections won"),
-)  # fmt: skip
+)
 _REASONS: Final = ("weight", "text", "more")
 _Part = tuple[str, Columns, Sequence[Row]]
 """A kind of rows, their columns, and the rows."""
@@ -162,7 +162,7 @@ def compare(hashes: Sequence[Row]) -> list[dict[str, Any]]:
         rows.append({
             "group": group, "revision": first["revision"], "rows": first["rows"], "replicas": len(replicas),
             "equal": equal, "hash": first["hash"],
-        })  # fmt: skip
+        })
     return rows
 
 
@@ -204,7 +204,7 @@ def _parts(status: Mapping[str, Any], compared: Sequence[Row]) -> list[_Part]:
     """What ``simple`` prints: the kind of the rows, their columns, and the rows."""
     parts: list[_Part] = [
         ("node", _NODES, status["nodes"]), ("group", _GROUPS, status["groups"]),
-    ]  # fmt: skip
+    ]
     if status.get("usage") is not None:
         parts.append(("usage", _USAGE, [status["usage"]]))
     if status.get("counts") is not None:

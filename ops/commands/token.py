@@ -37,7 +37,7 @@ _TOKENS: Final = ("id", "user", Column("created", _date), Column("expires", _end
 async def create(
     user: UserName, /, *, expires: Seconds | None = None, note: str = "", file: Path | None = None,
     common: Common = DEFAULTS,
-) -> int:  # fmt: skip
+) -> int:
     """Create a token for a user, and print it. It is shown only now: the cluster keeps a hash.
 
     Clients take it from the variable QUORATE_TOKEN, or from the file that QUORATE_TOKEN_FILE names.

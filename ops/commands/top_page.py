@@ -41,14 +41,14 @@ NODES: Final = (
     Column("entries_s", show_rate, "entries/s"), Column("calls_s", show_rate, "calls/s"),
     Column("resident_bytes", _bytes, "memory"),
     Column("cpu_percent", _percent, "cpu"),
-)  # fmt: skip
+)
 GROUPS: Final = (
     Column("group"), Column("leader"), Column("entries_s", show_rate, "entries/s"), Column("commit"),
     Column("behind"), Column("term"), Column("sessions"), Column("slots"), Column("replicas"),
-)  # fmt: skip
+)
 _DISPENSABLE: Final = (
     "client", "groups", "replicas", "term", "slots", "commit", "sessions", "resident_bytes"
-)  # fmt: skip
+)
 """Columns that a narrow terminal does without, the first ones first."""
 
 
@@ -87,7 +87,7 @@ def simple(shown: Row) -> str:
     return "\n".join(
         simple_rows(("kind", *columns), [{"kind": kind, **row} for row in rows])
         for kind, columns, rows in parts if rows
-    )  # fmt: skip
+    )
 
 
 def _parts(console: Console, shown: Row, height: int | None) -> list[RenderableType]:
@@ -110,7 +110,7 @@ def _parts(console: Console, shown: Row, height: int | None) -> list[RenderableT
             groups = sorted(groups, key=lambda group: -(group["entries_s"] or 0))[: max(1, room)]
     parts: list[RenderableType] = [
         line(heading(shown)), *map(line, problems), "", _fitting(console, NODES, shown["nodes"]), "",
-    ]  # fmt: skip
+    ]
     if others:
         parts += [*map(line, others), ""]
     return [*parts, _fitting(console, GROUPS, groups)]

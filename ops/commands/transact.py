@@ -38,7 +38,7 @@ class _Typed(NamedTuple):
 async def transact(
     first: Annotated[str, Parameter(metavar="STEP")], /, *more: Annotated[str, Parameter(metavar="STEP")],
     common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Change several primitives at once: all steps take effect, or none.
 
     Example: quorate transact --together 'shop 17' 'counter add stock -1' 'log append audit sold'
@@ -77,7 +77,7 @@ def _steps_of(argument: str) -> list[_Typed]:
     steps = [
         _Typed(line.strip(" \t"), f"{name}, line {number}") for number, line in enumerate(lines, 1)
         if line.strip() and not line.lstrip().startswith("#")
-    ]  # fmt: skip
+    ]
     if not steps:
         raise UsageError(f"{name} has no steps; write one in each line, such as: counter add stock -1")
     return steps

@@ -20,7 +20,7 @@ app: Final = commands.app
 async def create(
     tree: Tree, path: str, value: ValueArgument = None, /, *, recursive: Flag = False,
     sequential: Flag = False,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Create a node, and print its path.
 
     Exit code 4: it exists.
@@ -62,7 +62,7 @@ async def get(tree: Tree, path: str, /) -> Answer | None:
 async def set_(
     tree: Tree, path: str, value: ValueArgument, /, *,
     if_revision: Annotated[Revision | None, Condition] = None,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Set the value of an existing node, and print its revision.
 
     Exit code 4: there is no such node, or it has another revision.

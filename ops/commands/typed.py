@@ -80,11 +80,11 @@ _READ: Final = Option(
 _SHOW_POSITION: Final = Option(
     "show_position", Flag, False,
     "Also print the position after this command, for --read causal:POSITION and watch --position.",
-)  # fmt: skip
+)
 _MEANT: Final = (
     (_TEXT, (Meaning.VALUE, Meaning.ELEMENT)), (_VALUE_AS, (Meaning.VALUE,)),
     (_KEY_AS, (Meaning.KEY, Meaning.ELEMENT)),
-)  # fmt: skip
+)
 """Options that a command has if one of its arguments has one of these meanings."""
 _COMMON: Final = Option("common", Naming, NAMING, "")
 
@@ -94,7 +94,7 @@ SPREAD: Final = (
            "Number of partitions, 16 by default, if this command creates it; an existing one must match."),
     Option("pinned", Flag, False,
            "Use a single partition if this command creates it; an existing one must match."),
-)  # fmt: skip
+)
 """Options for creating a primitive that can be partitioned."""
 
 
@@ -182,7 +182,7 @@ class TypedCommand:
     def __init__(
         self, commands: Commands[Any], body: Callable[..., Awaitable[Outcome]], reach: Reach,
         more: tuple[Option, ...],
-    ) -> None:  # fmt: skip
+    ) -> None:
         hints = get_type_hints(body, include_extras=True)
         parameters = list(signature(body).parameters.values())[1:]
         self._type: Final = commands.type
@@ -218,7 +218,7 @@ class TypedCommand:
         return Parsed(
             lambda client: client.open(self._type, name, read=read, **opened),
             lambda handle: self._body(handle, *bound.args, **named), extra,
-        )  # fmt: skip
+        )
 
     @property
     def returns_at_once(self) -> bool:

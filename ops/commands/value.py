@@ -28,7 +28,7 @@ async def get(value: Value) -> Answer | None:
     record = {
         "name": value.name, "value": entry.value, "revision": entry.revision, "created": entry.created,
         "expires": entry.expires,
-    }  # fmt: skip
+    }
     return Answer(record, show(entry.value))
 
 
@@ -37,7 +37,7 @@ async def set_(
     cell: Value, value: ValueArgument, /, *, ttl: Seconds | None = None,
     if_revision: Annotated[Revision | None, Condition] = None,
     if_value: Annotated[ValueArgument, Condition] = ABSENT,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Set the value, and print its revision.
 
     With a condition it prints nothing. Exit code 4: the condition is not met.

@@ -22,7 +22,7 @@ from quorate.router.client.client import Client
 _ATTEMPTS: Final = Option(
     "attempts", Positive | None, None,
     "Most attempts of a task, if this command creates the queue; an existing one must have the same.",
-)  # fmt: skip
+)
 _COLUMNS: Final = ("id", "state", "priority", "attempts", "value")
 _DEAD_COLUMNS: Final = (*_COLUMNS, "reason")
 
@@ -34,7 +34,7 @@ app: Final = commands.app
 async def submit(
     queue: WorkQueue, value: ValueArgument, /, *more: ValueArgument, priority: Whole = 0,
     delay: Seconds = 0.0, ttl: Seconds | None = None,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Add tasks, and print the id of the first one; the ids of the others follow it.
 
     Parameters
@@ -62,7 +62,7 @@ _VARIABLE_BYTES_MAX: Final = 100_000
 def run(
     name: str, /, *command: CommandLine, retry_in: Seconds = 1.0,
     session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
-) -> int:  # fmt: skip
+) -> int:
     """Take a task, and run COMMAND with it.
 
     Example: quorate work-queue run thumbnails -- sh -c 'convert "$QUORATE_TASK" -resize 200 small.png'
@@ -194,7 +194,7 @@ async def clear(queue: WorkQueue, /, *, waiting_only: Flag = False) -> Answer:
 async def set_limits(
     queue: WorkQueue, /, *, rate: Positive | None = None, per: Seconds = 1.0, burst: Positive | None = None,
     running: Whole | None = None,
-) -> Answer:  # fmt: skip
+) -> Answer:
     """Limit what all workers together get. A limit that is left out is removed.
 
     Parameters

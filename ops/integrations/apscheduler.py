@@ -130,7 +130,7 @@ class JobStore(BaseJobStore):
     def __init__(
         self, url: str | None = None, *, map: str = "apscheduler jobs", timeout: float = 30.0,
         pickle_protocol: int = pickle.HIGHEST_PROTOCOL, **options: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__()
         check_options("the job store", options, ("url", "map", "timeout", "pickle_protocol"))
         if pickle_protocol not in range(-1, pickle.HIGHEST_PROTOCOL + 1):

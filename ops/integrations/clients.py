@@ -43,7 +43,7 @@ def await_end(call: Future[Any], seconds: float | None) -> None:
 def call_each(
     client: Client, window: int, method: Callable[..., T], arguments: Iterable[tuple[Any, ...]],
     **options: Any,
-) -> list[T]:  # fmt: skip
+) -> list[T]:
     """Calls a method with each tuple of arguments, ``window`` at a time. Calls that are under way together
     share round trips and disk syncs. Returns the results in order, or raises the first error."""
     calls: deque[Future[T]] = deque()

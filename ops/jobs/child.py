@@ -52,7 +52,7 @@ class Child:
                 command, env={**os.environ, **environment}, close_fds=False,
                 preexec_fn=prepare,  # noqa: PLW1509  # two system calls, which need no lock of another thread
                 process_group=front.group if front.has_terminal else 0,
-            )  # fmt: skip
+            )
         except FileNotFoundError:
             raise Failure(f"no such command: {command[0]}", NO_COMMAND) from None
         except (OSError, subprocess.SubprocessError) as error:

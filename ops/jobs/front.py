@@ -31,7 +31,7 @@ _NOT_PASSED_ON: Final = {
     # The kernel sends these for errors of this process.
     signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGTRAP, signal.SIGABRT,
     signal.SIGSYS, signal.SIGPIPE, signal.SIGXFSZ, signal.SIGURG,
-}  # fmt: skip
+}
 _TERMINAL_BIT: Final = 128
 """Added to a signal's number if the terminal sent it."""
 STOPS: Final = (signal.SIGTSTP, signal.SIGTTIN, signal.SIGTTOU)

@@ -62,7 +62,7 @@ def holding(ask: Callable[[Client], Awaitable[Held | None]]) -> Hold:
 def run_holding(
     what: str, name: str, command: Sequence[str], hold: Hold, common: Common, *, session_timeout: float,
     grace: float, lost_by: tuple[type[QuorateError], ...] = (), job: Job | None = None,
-) -> int:  # fmt: skip
+) -> int:
     """Runs ``command`` while ``hold`` holds ``what``, such as a "lock", called ``name``. Returns its exit
     code.
 

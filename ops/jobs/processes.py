@@ -74,7 +74,7 @@ def _from_proc(session: int) -> set[int]:
     return {
         pid for pid, process in processes.items()
         if process is not None and process.runs and process.session == session and descends(process)
-    }  # fmt: skip
+    }
 
 
 def has_job_control(pid: int) -> bool:

@@ -102,5 +102,5 @@ class Clusters:
         fields = {
             "replicas": status.get("replicas", 0), "readyReplicas": ready,
             "selector": ",".join(f"{key}={value}" for key, value in labels.items()),
-        }  # fmt: skip
+        }
         return Outcome([condition, scaling], fields, SOON_S if is_scaling or not condition.holds else LOOK_S)

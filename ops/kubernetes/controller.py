@@ -49,7 +49,7 @@ class Controller:
     def __init__(
         self, api: Api, namespace: str, image: str, tls: Tls, *, everywhere: bool = False,
         addresses: Callable[[Object], Sequence[str]] = service,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``image``: for clusters that name none. ``tls``: the controller's certificate. ``everywhere``:
         whether it looks after other namespaces, too. ``addresses``: where clients reach a cluster."""
         self._api: Final = api
@@ -58,7 +58,7 @@ class Controller:
         self._looks: Final[dict[str, Look]] = {
             "clusters": clusters.look, "primitives": Primitives(api, clusters).look,
             "backups": Backups(api, clusters).look,
-        }  # fmt: skip
+        }
         self._kinds: Final = {"Cluster": "clusters", "Primitive": "primitives", "Backup": "backups"}
 
     async def run(self) -> None:

@@ -90,7 +90,7 @@ class Lease:
         return {
             "holderIdentity": self._holder, "leaseDurationSeconds": LEASE_S, "renewTime": now,
             "leaseTransitions": changes,
-        }  # fmt: skip
+        }
 
     async def _release(self) -> None:
         """Releases the lease, so that another controller can lead at once."""

@@ -27,16 +27,16 @@ _PLURALS: Final = {
     "PersistentVolumeClaim": "persistentvolumeclaims", "PodDisruptionBudget": "poddisruptionbudgets",
     "Role": "roles", "RoleBinding": "rolebindings", "Service": "services",
     "ServiceAccount": "serviceaccounts", "StatefulSet": "statefulsets",
-}  # fmt: skip
+}
 _CLIENT: Final = {f"{GROUP}/client": "true"}
 """The label of pods that may always connect: backups and the controller."""
 _POD_SECURITY: Final = {
     "fsGroup": _USER_ID, "fsGroupChangePolicy": "OnRootMismatch", "runAsGroup": _USER_ID,
     "runAsNonRoot": True, "runAsUser": _USER_ID, "seccompProfile": {"type": "RuntimeDefault"},
-}  # fmt: skip
+}
 _SECURITY: Final = {
     "allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}, "readOnlyRootFilesystem": True,
-}  # fmt: skip
+}
 
 
 def path_to(one: Object) -> str:
@@ -50,7 +50,7 @@ def owned_by(owner: Object) -> list[Object]:
     return [{
         "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["metadata"]["name"],
         "uid": owner["metadata"]["uid"], "controller": True, "blockOwnerDeletion": False,
-    }]  # fmt: skip
+    }]
 
 
 def check_owner(found: Object, owner: Object) -> None:
@@ -108,13 +108,13 @@ class ClusterObjects:
         metadata = {
             "name": name or self.name, "namespace": self.namespace, "labels": _labels(self.name),
             "ownerReferences": self._owners,
-        }  # fmt: skip
+        }
         return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
 
     def _settings(self) -> Object:
         lines = [f'{name} = "0.0.0.0:{PORTS[port]}"'
                  for name, port in (("listen", "client"), ("peer", "peer"), ("admin", "admin"),
-                                    ("health", "health"))]  # fmt: skip
+                                    ("health", "health"))]
         if self._secret:
             files = ("cert", "tls.crt"), ("key", "tls.key"), ("ca", "ca.crt")
             lines += [f'tls-{name} = "{TLS_FOLDER}/{file}"' for name, file in files]
@@ -130,7 +130,7 @@ class ClusterObjects:
              "verbs": ["get"]},
             {"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [f"{self.name}-founding"],
              "verbs": ["get", "patch"]},
-        ]  # fmt: skip
+        ]
         group = "rbac.authorization.k8s.io"
         yield self._made(f"{group}/v1", "Role", rules=rules)
         yield self._made(
@@ -146,7 +146,7 @@ class ClusterObjects:
         nodes = self._made("v1", "Service", f"{self.name}-nodes", spec={
             "clusterIP": "None", "publishNotReadyAddresses": True, "selector": selector(self.name),
             "ports": [client, *others],
-        })  # fmt: skip
+        })
         nodes["metadata"]["labels"] = {**_labels(self.name), f"{GROUP}/nodes": "true"}
         yield nodes
 
@@ -165,7 +165,7 @@ class ClusterObjects:
                 {"from": self._spec.get("clients") or everyone, "ports": [{"port": "client"}]},
                 {"from": self._spec.get("monitoring") or everyone, "ports": [{"port": "admin"}]},
             ],
-        })  # fmt: skip
+        })
 
     # --- Pods -----------------------------------------------------------------------------------------------
 
@@ -175,7 +175,7 @@ class ClusterObjects:
             {"maxSkew": 1, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway",
              "labelSelector": {"matchLabels": labels}}
             for key in ("topology.kubernetes.io/zone", "kubernetes.io/hostname")
-        ]  # fmt: skip
+        ]
         volumes: list[Object] = [{"name": "settings", "configMap": {"name": self.name}}]
         if self._secret:
             volumes.append(_secret_volume(self._secret))
@@ -190,7 +190,7 @@ class ClusterObjects:
             "containers": [self._container(restores=restores)],
             **{name: spec[name] for name in ("imagePullSecrets", "nodeSelector", "tolerations")
                if spec.get(name)},
-        }  # fmt: skip
+        }
         metadata = {"labels": labels, "annotations": {f"{GROUP}/settings": settings_hash}}
         data = {"metadata": {"name": "data"}, "spec": _claim(spec.get("storage") or {})}
         return self._made("apps/v1", "StatefulSet", spec={
@@ -198,7 +198,7 @@ class ClusterObjects:
             "minReadySeconds": 10, "selector": {"matchLabels": labels},
             "template": {"metadata": metadata, "spec": pod},
             "volumeClaimTemplates": [data],
-        })  # fmt: skip
+        })
 
     def _restores(self, replicas: int) -> bool:
         """Whether the first node begins with a backup. Others could not mount its volume, and join later."""
@@ -210,7 +210,7 @@ class ClusterObjects:
             {"name": "data", "mountPath": "/var/lib/quorate"},
             {"name": "settings", "mountPath": "/etc/quorate/quorate.toml", "subPath": "quorate.toml",
              "readOnly": True},
-        ]  # fmt: skip
+        ]
         if self._secret:
             mounts.append(_TLS_MOUNT)
         if restores:
@@ -236,7 +236,7 @@ class ClusterObjects:
                 "requests": {"cpu": "500m", "memory": "512Mi"}, "limits": {"memory": "2Gi"},
             },
             "securityContext": _SECURITY, "volumeMounts": mounts,
-        }  # fmt: skip
+        }
 
     def _environment(self) -> list[Object]:
         """Lets ``quorate`` in a container find the cluster."""
@@ -262,7 +262,7 @@ class ClusterObjects:
             made = self._made("batch/v1", "CronJob", f"{name}-backup", spec={
                 "schedule": spec["schedule"], "concurrencyPolicy": "Forbid", "startingDeadlineSeconds": 3600,
                 "jobTemplate": {"spec": job},
-            })  # fmt: skip
+            })
         else:
             made = self._made("batch/v1", "Job", f"{name}-backup", spec=job)
         made["metadata"]["ownerReferences"] = owned_by(backup)
@@ -280,11 +280,11 @@ class ClusterObjects:
             "args": ["snapshot", "save", "/backups", "--keep", str(spec.get("keep", 7)), "--wait", "5m"],
             "env": self._environment(), "securityContext": _SECURITY, "volumeMounts": mounts,
             "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "512Mi"}},
-        }  # fmt: skip
+        }
         pod = {
             "restartPolicy": "Never", "automountServiceAccountToken": False,
             "securityContext": _POD_SECURITY, "containers": [container], "volumes": volumes,
-        }  # fmt: skip
+        }
         secrets = self._spec.get("imagePullSecrets")
         return {**pod, "imagePullSecrets": secrets} if secrets else pod
 

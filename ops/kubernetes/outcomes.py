@@ -39,7 +39,7 @@ def status_of(resource: Object, outcome: Outcome) -> Object:
     times = {
         (one.get("type"), one.get("status")): one["lastTransitionTime"]
         for one in former.get("conditions") or () if one.get("lastTransitionTime")
-    }  # fmt: skip
+    }
     now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     generation = resource["metadata"]["generation"]
     conditions = []
@@ -48,5 +48,5 @@ def status_of(resource: Object, outcome: Outcome) -> Object:
         conditions.append({
             "type": one.type, "status": status, "reason": one.reason, "message": one.message,
             "observedGeneration": generation, "lastTransitionTime": times.get((one.type, status), now),
-        })  # fmt: skip
+        })
     return {**former, **outcome.fields, "observedGeneration": generation, "conditions": conditions}

@@ -59,7 +59,7 @@ class Primitives:
         changes = {
             "finalizers": [one for one in metadata["finalizers"] if one != FINALIZER],
             "resourceVersion": metadata["resourceVersion"],
-        }  # fmt: skip
+        }
         path = path_of(VERSION, "primitives", metadata["namespace"], metadata["name"])
         await self._api.merge(path, {"metadata": changes})
 

@@ -59,7 +59,7 @@ class Start:
         place = self._place
         given: dict[str, Any] = {
             "name": place.name, "advertise": f"{place.host(place.ordinal)}:{self._client_port}",
-        }  # fmt: skip
+        }
         volume = await trio.to_thread.run_sync(read_volume, self._data)
         if volume.is_removed:
             # The pod has left the cluster and was wanted again later: its former data is of no use.

@@ -100,14 +100,14 @@ class Replica:
     def client(
         self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
         tracing: float | None = None,
-    ) -> Client:  # fmt: skip
+    ) -> Client:
         """A client like that of :func:`quorate.blocking.connect`. It uses no network for groups that this
         node leads. Use it inside the replica's block."""
         self._check_running()
         connect = partial(
             attach, [self._node.started.result()], self._dial, session_timeout=session_timeout,
             namespace=namespace, name=name, tracing=tracing,
-        )  # fmt: skip
+        )
         connect()  # Raises ValueError now, not at the first call.
         client = client_of(connect, namespace)
         self._sessions.add(client._sessions)

@@ -243,7 +243,7 @@ def etcd_settings(options: Options) -> EtcdSettings:
         _seconds(options.etcd_progress_interval, "etcd-progress-interval") or usual.progress_interval_s,
         known[0], _seconds(options.etcd_compact_after, "etcd-compact-after"),
         _at_least_one(options.etcd_compact_revisions, "etcd-compact-revisions"),
-    )  # fmt: skip
+    )
 
 
 def data_directory(text: str, base: Path) -> Path:

@@ -107,7 +107,7 @@ def command(node: DevNode, options: DevOptions) -> list[str]:
         *(("--admin", node.dashboard) if node.dashboard else ()),
         "--log-level", options.log_level, *(("--tracing",) if options.tracing else ()),
         *(word for module in options.machines for word in ("--machine", module)),
-    ]  # fmt: skip
+    ]
     if node.joined:
         return program
     founders = (place(options, node.directory.parent, number) for number in range(1, options.nodes + 1))
@@ -116,7 +116,7 @@ def command(node: DevNode, options: DevOptions) -> list[str]:
     return [
         *program, "--cluster", cluster, "--groups", str(options.groups), *replicas,
         "--leaders", options.leaders,
-    ]  # fmt: skip
+    ]
 
 
 def _serve(node: DevNode, options: DevOptions) -> list[str]:
@@ -125,7 +125,7 @@ def _serve(node: DevNode, options: DevOptions) -> list[str]:
         "--peer", f"{HOST}:{node.peer_port}", *(_tls_flags(node) if options.tls else ()),
         *(() if options.etcd is None else ("--etcd", f"{HOST}:{etcd_port(node, options.etcd)}")),
         *options.etcd_flags,
-    ]  # fmt: skip
+    ]
 
 
 def etcd_port(node: DevNode, first: int) -> int:
@@ -142,7 +142,7 @@ def _tls_flags(node: DevNode) -> list[str]:
     return [
         "--tls-cert", str(certs / f"{node.name}.crt"), "--tls-key", str(certs / f"{node.name}.key"),
         "--tls-ca", str(certs / "ca.crt"),
-    ]  # fmt: skip
+    ]
 
 
 def create_certificates(directory: Path, nodes: Sequence[str]) -> Tls:
@@ -200,7 +200,7 @@ def check_ports(nodes: Sequence[DevNode], options: DevOptions) -> None:
             raise Failure(
                 f"--etcd {options.etcd}: the cluster needs port {min(twice)} for itself; choose another one, "
                 f"such as --etcd {other}", USAGE,
-            )  # fmt: skip
+            )
         wanted += [("etcd", port) for port in _etcd_ports(nodes, options.etcd)]
     for flag, port in wanted:
         with socket.socket() as probe:
@@ -262,7 +262,7 @@ class Cluster:
     def __init__(
         self, nodes: Sequence[DevNode], data: str, joining: list[str], tls: Tls | None = None, *,
         leads_together: bool = False, etcd: int | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``joining``: the arguments of ``quorate`` that add another node. ``tls``: a client's files.
         ``leads_together``: whether one of several nodes leads all groups. ``etcd``: n1's port for
         clients of etcd."""
@@ -352,7 +352,7 @@ async def run(options: DevOptions, *, pause_s: float = PAUSE_S) -> int:
                 cluster = Cluster(
                     nodes, f"{directory} ({fate})", joining(options, directory, nodes), tls,
                     leads_together=options.leaders == "together" and len(nodes) > 1, etcd=options.etcd,
-                )  # fmt: skip
+                )
                 nursery.start_soon(cluster.follow, receiving)
                 async with sending:
                     for node in nodes:

@@ -167,7 +167,7 @@ class Replica:
     def client(
         self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
         tracing: float | None = None,
-    ) -> AbstractAsyncContextManager[Client]:  # fmt: skip
+    ) -> AbstractAsyncContextManager[Client]:
         """A client like that of :func:`quorate.connect`. It uses no network for groups that this node leads.
         Use it inside the replica's block."""
         return local_client(
@@ -215,7 +215,7 @@ def _options(config: ReplicaConfig) -> Options:
         audit=_path(config.audit), clients_per_address=config.clients_per_address,
         clients_per_user=config.clients_per_user, allow_token_only=config.allow_token_only,
         tracing=config.tracing, cache_mib=config.cache_mib,
-    )  # fmt: skip
+    )
 
 
 def _path(given: str | os.PathLike[str] | None) -> str | None:

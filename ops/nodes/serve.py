@@ -46,7 +46,7 @@ def node_config(settings: Settings) -> NodeConfig:
         engine=EngineSettings(
             slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth
         ),
-    )  # fmt: skip
+    )
 
 
 async def run(
@@ -69,7 +69,7 @@ async def run(
             nursery.start_soon(
                 keep_running, "telling the service manager", manager.report, running.ready, running.waits_for,
                 serving,
-            )  # fmt: skip
+            )
             await running.ready.wait()
             write_line(sys.stdout, f"ready: {settings.advertise}")
             if served is not None:

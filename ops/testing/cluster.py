@@ -303,7 +303,7 @@ class Cluster:
                 Node(name, {**self._options, "name": name, "data": str(directory / name), "listen": client,
                             "peer": peer, "cluster": members}, directory)
                 for name, client, peer in zip(names, clients, peers, strict=True)
-            )  # fmt: skip
+            )
             for node in self.nodes:
                 resources.callback(node.end)
                 node.start()
@@ -345,7 +345,7 @@ def cluster(
     nodes: int = 3, *, groups: int = 4, replicas: int | None = None,
     leaders: Literal["spread", "together"] = "spread", directory: str | os.PathLike[str] | None = None,
     log_level: Literal["debug", "info", "warning", "error"] = "info", machines: Sequence[str] = (),
-) -> Cluster:  # fmt: skip
+) -> Cluster:
     """A real cluster for the length of a ``with`` or ``async with`` block, each node in its own process::
 
         with quorate.testing.cluster() as cluster:
@@ -368,7 +368,7 @@ def cluster(
         raise ValueError(f"a test cluster has 1 to {NODES_MAX} nodes, not {nodes}")
     options: dict[str, str | int | list[str]] = {
         "groups": groups, "leaders": leaders, "log-level": log_level, "machine": list(machines),
-    }  # fmt: skip
+    }
     if replicas is not None:
         options["replicas"] = replicas
     return Cluster(nodes, options, None if directory is None else Path(directory))

@@ -131,7 +131,7 @@ class Caller:
         command = Command(
             self.id, self.session, _SLOT, _EPOCH, self._sequence, self._sequence - 1, primitive, 0, type, op,
             (), args, body,
-        )  # fmt: skip
+        )
         return self._machine._apply(what, encode_command(command))
 
 
@@ -177,7 +177,7 @@ class TestedMachine:
         record = Query(
             _SLOT, _EPOCH, self._primitive, 0, MachineMachine.TYPE, QueryOp.ASK, Read.LINEARIZABLE, 0, args,
             body,
-        )  # fmt: skip
+        )
         with self._counted.counting(), _showing_causes():
             answers = [replica.applier.query(record, self._now_ms) for replica in self._replicas]
             _compare(query, answers)

@@ -39,7 +39,7 @@ class Launcher:
                 [sys.executable, "-P", "-m", "quorate.ops.testing.launcher"],
                 stdin=theirs.fileno(), stdout=self._errors, stderr=self._errors,
                 process_group=0,  # Ctrl-C at the terminal is for the tests.
-            )  # fmt: skip
+            )
         self._number = 0
         """Of the last request."""
         close_in_children(self._control.close)

@@ -154,12 +154,12 @@ class Applier:
         self, group: GroupId, rows: Rows, machines: Mapping[int, Machine], *,
         limits: ApplierLimits = ApplierLimits(), levels: Levels | None = None,
         budget: CacheBudget | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.group: Final = group
         self._tables: Final = Tables(
             rows, rows_a_command_max=limits.rows_a_command_max, cache_bytes_max=limits.cache_bytes_max,
             budget=budget,
-        )  # fmt: skip
+        )
         self._alone_bytes_max: Final = limits.cache_bytes_max if budget is None else None
         """The limit of a cache that no node trims."""
         meta = rows.get(host_prefix(GROUP_SLOT, HostTable.META))
@@ -199,7 +199,7 @@ class Applier:
         self._deleting: Final = Deleting(
             self._execution, self._sessions, self._instances, self._histories, self._tables, self._owned,
             limits.rows_a_command_max,
-        )  # fmt: skip
+        )
         self._draining: Final = Draining(
             self._execution, self._sessions, self._instances, self._tables, self._deleting
         )
@@ -208,7 +208,7 @@ class Applier:
         self._commands: Final = Commands(
             self._execution, self._sessions, self._instances, slots, transactions, self._draining,
             limits.answers_stored_max,
-        )  # fmt: skip
+        )
         self.deletions: Final = self._deleting.due
         """Primitives whose deletion must continue, with their partitions. The group's leader removes them.
         Not replicated."""
@@ -224,7 +224,7 @@ class Applier:
             Expire: self._end_session, Fire: self._fire, Marker: self._marker, Open: self._open,
             Internal: self._internal, Delete: self._deleting.delete,
             FinishDeletion: self._deleting.deleted, Close: self._close, Compare: self.comparing.compare,
-        }  # fmt: skip
+        }
 
     # -- reading the state ---------------------------------------------------------------------------------
 
@@ -373,7 +373,7 @@ class Applier:
             self._alive or self.deletions or self.closed or self._histories.watched or self.frozen
             or self.arrived or self.comparing.due or self.comparing.stopped
             or (self._moves is not None and self._moves.is_exporting)
-        )  # fmt: skip
+        )
 
     def close(self) -> None:
         """Ends the use of this state. Its parts refer to one another; without this, they would stay in memory
@@ -701,7 +701,7 @@ class Applier:
             moves = self._moves = Moves(
                 self._rows, self._tables, self._slots, self._sessions, self._instances, self._histories,
                 self._context, self.arrived,
-            )  # fmt: skip
+            )
         return moves
 
     def _move(self, record: Move) -> bytes:

@@ -34,12 +34,12 @@ class Commands:
     """Applies commands."""
 
     __slots__ = ("_alive", "_answers_stored_max", "_draining", "_epochs", "_execution", "_instances",
-                 "_original", "_sessions", "_transactions")  # fmt: skip
+                 "_original", "_sessions", "_transactions")
 
     def __init__(
         self, execution: Execution, sessions: SessionTable, instances: Instances, slots: Slots,
         transactions: Transactions, draining: Draining, answers_stored_max: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._transactions: Final = transactions
         self._draining: Final = draining
         self._execution: Final = execution
@@ -57,7 +57,7 @@ class Commands:
         command's number unused. After ``ANSWERS_FULL`` its acknowledgements still count.
         """
         (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op, exceptions,
-         args, body) = command  # fmt: skip
+         args, body) = command
         if self._original.get(slot) == epoch:
             session = self._alive.get(number)
             if session is None or session.id != session_id:
@@ -117,7 +117,7 @@ class Commands:
         client sends it again.
         """
         (session_id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op, exceptions,
-         arguments, bodies) = batch  # fmt: skip
+         arguments, bodies) = batch
         if self._epochs.get(slot) != epoch:
             return self._refusal(Code.WRONG_SLOT)
         session = self._sessions.of_client(slot, session_id, number)
@@ -178,7 +178,7 @@ class Commands:
     def _at_once(
         self, instance: Instance | None, type: int, number: int, sequence: int, op: int, args: list[Any],
         body: bytes,
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         """Executes a command of a batch."""
         if instance is None or instance.type != type:
             return self._refusal(Code.UNKNOWN_PRIMITIVE if instance is None else Code.TYPE_MISMATCH)

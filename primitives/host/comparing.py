@@ -106,7 +106,7 @@ class Comparing:
         return [
             stopped for key, stopped in self.stopped.items()
             if key[0] in self._owned and self._instances.find(key) is not None
-        ]  # fmt: skip
+        ]
 
     # -- digests -------------------------------------------------------------------------------------------
 
@@ -244,7 +244,7 @@ class Comparing:
             found = Stopped(
                 self._name(instance), instance.config.decode(errors="replace"), differences(digests),
                 _STATE.unpack_from(row)[2],
-            )  # fmt: skip
+            )
             self.stopped[instance.key] = found
             self.news.append(found)
         return found

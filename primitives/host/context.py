@@ -83,12 +83,12 @@ class HostContext(CatalogContext):
         "moved",
         "resolved",
         "timers",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, tables: Tables, slots: Slots, sessions: SessionTable, instances: Instances,
         histories: Histories,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._tables: Final = tables
         self._slots: Final = slots
         self._sessions: Final = sessions
@@ -400,7 +400,7 @@ class HostContext(CatalogContext):
     def open_partition(
         self, key: tuple[int, PrimitiveId, int], machine: Machine, config: bytes,
         remains: Sequence[bytes] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Creates a partition, and calls its state machine's ``opened`` and, for what is left of former ones,
         ``inherit``."""
         with self._inside(self._instances.open(key, machine, config)):

@@ -56,12 +56,12 @@ class Deleting:
     """Deletes partitions of a group and cleans up after them. ``owned`` has the group's slots."""
 
     __slots__ = ("_execution", "_histories", "_instances", "_owned", "_rows_max", "_sessions", "_tables",
-                 "due")  # fmt: skip
+                 "due")
 
     def __init__(
         self, execution: Execution, sessions: SessionTable, instances: Instances, histories: Histories,
         tables: Tables, owned: Mapping[int, int], rows_max: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._execution: Final = execution
         self._sessions: Final = sessions
         self._instances: Final = instances

@@ -45,7 +45,7 @@ class Draining:
     def __init__(
         self, execution: Execution, sessions: SessionTable, instances: Instances, tables: Tables,
         deleting: Deleting,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._execution: Final = execution
         self._sessions: Final = sessions
         self._instances: Final = instances

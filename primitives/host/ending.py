@@ -33,7 +33,7 @@ class Ending:
     def __init__(
         self, sessions: SessionTable, instances: Instances, tables: Tables, rows_max: int,
         execution: Execution, slots: Slots,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._slots: Final = slots
         self._sessions: Final = sessions
         self._instances: Final = instances

@@ -41,7 +41,7 @@ class Execution:
     def __init__(
         self, context: HostContext, tables: Tables, sessions: SessionTable, histories: Histories,
         comparing: Comparing,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._comparing: Final = comparing
         self.context: Final = context
         self._tables: Final = tables

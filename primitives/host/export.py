@@ -62,12 +62,12 @@ class SlotExport:
     __slots__ = (
         "_context", "_digest", "_dirty", "_drops", "_is_frozen", "_original", "_rows", "_sessions", "_slots",
         "_staged", "_table", "_timers", "_to_copy", "attempt", "chunks", "move", "slots",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, move: int, attempt: int, slots: Mapping[int, int], rows: Rows, owned: Slots,
         sessions: SessionTable, context: HostContext,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.move: Final = move
         self.attempt: Final = attempt
         self.slots: Final = dict(slots)

@@ -153,7 +153,7 @@ class Histories:
     replicated."""
 
     __slots__ = ("_age_ms", "_bytes_high", "_bytes_max", "_count_high", "_count_max", "_dirty", "_kept",
-                 "_slice", "_tables", "collected", "watched")  # fmt: skip
+                 "_slice", "_tables", "collected", "watched")
 
     def __init__(self, tables: Tables, limits: HistoryLimits, rows_a_command_max: int) -> None:
         self._tables: Final = tables

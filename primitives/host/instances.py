@@ -26,12 +26,12 @@ class Instance:
     __slots__ = (
         "_digests", "_numbered", "_tables", "config", "history", "is_compared", "key", "machine", "moved",
         "target", "type",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, tables: Tables, key: Target, machine: Machine, type: int, config: bytes,
         moved: MovedSlot | None, digests: BufferedTable | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._tables: Final = tables
         self._numbered: Final[list[BufferedTable | None]] = []
         """Its tables by number; None for those not used yet."""

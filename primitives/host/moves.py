@@ -80,12 +80,12 @@ class Moves:
     """The moves in which a group is the source or the target."""
 
     __slots__ = ("_arrived", "_claims", "_context", "_exports", "_histories", "_instances", "_known", "_rows",
-                 "_sessions", "_slots", "_staged", "_tables", "ending")  # fmt: skip
+                 "_sessions", "_slots", "_staged", "_tables", "ending")
 
     def __init__(
         self, rows: Rows, tables: Tables, slots: Slots, sessions: SessionTable, instances: Instances,
         histories: Histories, context: HostContext, arrived: list[SessionInfo],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._rows: Final = rows
         self._tables: Final = tables
         self._slots: Final = slots
@@ -230,7 +230,7 @@ class Moves:
         ended = {gone for (gone,) in U64.iter_unpack(body[ended_at:])}
         if known.state != MoveState.STAGING or (known.attempt, known.chunks, known.digest) != (
             attempt, number, digest
-        ) or times.keys() != known.slots.keys() or not self._may_take(known.slots):  # fmt: skip
+        ) or times.keys() != known.slots.keys() or not self._may_take(known.slots):
             return Code.CONDITION
         self._begin_clean(known.slots)
         context, slots = self._context, self._slots

@@ -81,7 +81,7 @@ _SESSION: Final = Operations({
         "ATTEND", deferred=True, by_holder=True, space=Space.NEEDED, level=LEVEL_OF_HOLDS
     ),
     SessionOp.LET_GO: Operation("LET_GO", space=Space.FREES, level=LEVEL_OF_HOLDS),
-}, {})  # fmt: skip
+}, {})
 _CATALOG: Final = Operations({
     CatalogOp.CREATE: _Create(
         "CREATE", _NAMESPACE, _NAME, _TYPE, Number("partitions", 0, PARTITIONS_MAX, or_none=True),
@@ -100,7 +100,7 @@ _CATALOG: Final = Operations({
     CatalogOp.LIST: Operation(
         "LIST", Text("namespace"), Text("prefix"), Text("after"), Number("limit", 1), _TYPE
     ),
-})  # fmt: skip
+})
 
 _MACHINES: Final = {type_: machine for type_, machine in machines().items() if type_ > Type.SYSTEM}
 OPERATIONS: Final[Mapping[int, Operations]] = {
@@ -118,11 +118,11 @@ NAMES: Final[Mapping[int, str]] = {
 _COMMANDS: Final = {
     type_ << 8 | op: operation
     for type_, described in OPERATIONS.items() for op, operation in described.commands.items()
-}  # fmt: skip
+}
 _QUERIES: Final = {
     type_ << 8 | op: operation
     for type_, described in OPERATIONS.items() for op, operation in described.queries.items()
-}  # fmt: skip
+}
 
 
 def command(type: int, op: int) -> Operation:
@@ -181,7 +181,7 @@ def _lies_together(args: list[Any]) -> bool:
 _LATER: Final = frozenset({
     key for key, operation in _COMMANDS.items()
     if max(OPERATIONS[key >> 8].level, operation.level, operation.later_level) > 1
-} | {Type.CATALOG << 8 | CatalogOp.CREATE, Type.CATALOG << 8 | CatalogOp.DELETE})  # fmt: skip
+} | {Type.CATALOG << 8 | CatalogOp.CREATE, Type.CATALOG << 8 | CatalogOp.DELETE})
 """The commands that may need more than the lowest level, numbered as in ``_COMMANDS``."""
 
 

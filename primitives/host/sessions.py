@@ -55,7 +55,7 @@ class Session:
     """A session's state in this group."""
 
     __slots__ = ("alive", "barred", "closing", "count", "dedups", "id", "info", "is_inherited", "left_at",
-                 "number", "numbers")  # fmt: skip
+                 "number", "numbers")
 
     def __init__(self, number: int, session_id: bytes, count: int, timeout_ms: int) -> None:
         self.number: Final = number
@@ -142,7 +142,7 @@ class SessionTable:
     """All sessions of a group."""
 
     __slots__ = ("_by_id", "_dirty", "_dirty_dedups", "_former", "_gone", "_rows", "_sessions_max",
-                 "alive", "answer_bytes", "ending", "moved")  # fmt: skip
+                 "alive", "answer_bytes", "ending", "moved")
 
     def __init__(
         self, tables: Tables, rows: Rows, sessions_max: int, moved: dict[int, SlotSessions]

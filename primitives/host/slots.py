@@ -65,7 +65,7 @@ class Slots:
     """The slots of a group, with their timers."""
 
     __slots__ = ("_firsts", "_parked", "_queue", "_rows", "_tables", "changed", "epochs",
-                 "frozen", "gone", "moved", "original", "sessions", "timers", "version")  # fmt: skip
+                 "frozen", "gone", "moved", "original", "sessions", "timers", "version")
 
     def __init__(self, tables: Tables, rows: Rows, timers_made: int, version: int) -> None:
         self.version = version

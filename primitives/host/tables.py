@@ -105,7 +105,7 @@ class Tables:
     __slots__ = ("_allowed", "_budget", "_cache_bytes_max", "_caching", "_dirty", "_host_left", "_host_max",
                  "_old_bytes", "_rows", "_rows_left", "_rows_max", "_saved_bytes", "_scans_left",
                  "_scans_max", "_tables", "_young_bytes", "bytes", "failure", "object_bytes",
-                 "undo")  # fmt: skip
+                 "undo")
 
     def __init__(
         self, rows: Rows, *, rows_a_command_max: int, cache_bytes_max: int, budget: CacheBudget | None = None
@@ -355,7 +355,7 @@ class BufferedTable(machine.Table):
     __slots__ = (
         "_gap", "_gap_below", "_gap_bytes", "_index", "_old", "_swept", "_tables", "_version", "_young",
         "is_host", "overlay", "prefix",
-    )  # fmt: skip
+    )
 
     def __init__(self, tables: Tables, prefix: bytes, *, is_host: bool) -> None:
         self._tables: Final = tables

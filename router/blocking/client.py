@@ -17,7 +17,7 @@ def connect(
     url: str | None = None, *, session_timeout: float = 10.0, namespace: str | None = None,
     name: str | None = None, tls: Tls | None = None, token: str | os.PathLike[str] | None = None,
     plaintext_token: bool = False, tracing: float | None = None,
-) -> Client:  # fmt: skip
+) -> Client:
     """Returns a client that all threads of a program can share.
 
     The arguments are those of :func:`quorate.connect`. The client connects at its first call, so a module can
@@ -34,7 +34,7 @@ def connect(
     attach = partial(
         connect_async, where, session_timeout=session_timeout, namespace=namespace, name=name, tls=tls,
         token=token, plaintext_token=plaintext_token, tracing=tracing,
-    )  # fmt: skip
+    )
     attach()  # Raises ValueError now, not at the first call.
     space = parse_url(where or "").namespace if namespace is None else namespace
     return client_of(attach, space)

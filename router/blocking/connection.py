@@ -73,13 +73,13 @@ class Call:
         "_arguments", "_caller", "_is_claimed", "_is_withdrawn", "_method", "_options", "_waiting", "_what",
         "delivery", "enter_span", "error", "finished", "future", "has_begun", "is_given_up", "is_over",
         "is_taken", "is_withdrawing", "made", "result", "scope", "timeout",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, method: Callable[..., Awaitable[Any]], arguments: Iterable[Any] = (),
         options: dict[str, Any] | None = None, *, what: Callable[..., Any] | None = None,
         made: Callable[[Any], Any] | None = None, timeout: float | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``what`` is the method to name in messages, if it is not ``method``. ``made`` turns the result into
         what the caller gets."""
         self._caller: Final = threading.current_thread()

@@ -66,7 +66,7 @@ def module_of(thing: Any) -> Module:
         alias.asname or alias.name: (node.module or "", alias.name)
         for node in ast.walk(tree) if isinstance(node, ast.ImportFrom)
         for alias in node.names
-    }  # fmt: skip
+    }
     return Module(module.__name__, tree, imports)
 
 
@@ -78,7 +78,7 @@ def is_async(kind: object) -> bool:
         isinstance(node, ast.AsyncFunctionDef) and (not node.name.startswith("_") or node.name == "__anext__")
         for base in kind.__mro__ if base.__module__.startswith("quorate.")
         for node in module_of(base).node(base).body
-    )  # fmt: skip
+    )
 
 
 def is_by_hand(kind: type) -> bool:
@@ -110,8 +110,8 @@ class Writer:
         lines += [import_line(module, by_module[module]) for module in ours]
         names = sorted({*self.classes, *self._by_hand} - {"ClientBase", "Openers", "Remote", "Transacting"})
         listed = textwrap.fill(", ".join(f'"{name}"' for name in names), WIDTH - 4, initial_indent="    ",
-                               subsequent_indent="    ")  # fmt: skip
-        everything = f"__all__ = [\n{listed},\n]  # fmt: skip\n"
+                               subsequent_indent="    ")
+        everything = f"__all__ = [\n{listed},\n]\n"
         return "\n".join([HEAD, *lines, "", everything, "", "\n\n".join(self.classes.values())])
 
     # --- Classes --------------------------------------------------------------------------------------
@@ -183,7 +183,7 @@ class Writer:
         body = f'self.{how}("{target.attr}")' if how else f"self._find().{target.attr}"
         text = next(text for one, text in attributes(module.node(kind)) if one is member)
         return (f"\n    @property\n    def {target.attr}(self) -> {returned}:\n{_docstring(text, 8, module)}"
-                f"        return {body}\n")  # fmt: skip
+                f"        return {body}\n")
 
     def _method(self, module: Module, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
         decorators = [ast.unparse(one) for one in node.decorator_list]
@@ -197,7 +197,7 @@ class Writer:
             is_twin = self._is_twin(returns, module)
             how = f'self._part("{node.name}")' if is_twin else f"self._find().{node.name}"
             return (f"\n    @property\n    def {name}(self) -> {self._type(returns, module)}:\n{text}"
-                    f"        return {how}\n")  # fmt: skip
+                    f"        return {how}\n")
         if decorators:
             raise Unsupported(f"the decorator {decorators[0]} is unknown")
         waits = True
@@ -380,7 +380,7 @@ _WORDS: Final = (
     (r"quorate\.connect", "quorate.blocking.connect"), (r"asyncio\.run\((\w+)\(\)\).*", r"\1()"),
     (r"\btasks of (one|its) event loop\b", "threads"), (r":class:`~[\w.]+\.(\w+)`", r":class:`\1`"),
     (r"\b(a|one|the) task\b", r"\1 thread"), (r"\btasks\b", "threads"),
-)  # fmt: skip
+)
 _TASK_WORDS: Final = 2
 """The last of them are about an event loop's tasks."""
 _OWN_TASKS: Final = "quorate.primitives.work_queue"

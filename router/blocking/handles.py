@@ -50,7 +50,7 @@ __all__ = [
     "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Round", "Semaphore", "Session", "Set",
     "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree", "Value", "Watch", "Work", "WorkQueue",
     "WriteGrant", "WriteLock",
-]  # fmt: skip
+]
 
 
 class Openers(Transacting):
@@ -70,7 +70,7 @@ class Openers(Transacting):
     def map(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> Map:  # fmt: skip
+    ) -> Map:
         """The map ``name``; see :class:`Map`."""
         return self._open("map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
 
@@ -81,7 +81,7 @@ class Openers(Transacting):
     def lock(
         self, name: str, *, namespace: str | None = None, reentrant: bool = False, delay: float | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Lock:  # fmt: skip
+    ) -> Lock:
         """The lock ``name``; see :class:`Lock`."""
         return self._open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
 
@@ -92,20 +92,20 @@ class Openers(Transacting):
     def set(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> Set:  # fmt: skip
+    ) -> Set:
         """The set ``name``; see :class:`Set`."""
         return self._open("set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
 
     def queue(
         self, name: str, *, namespace: str | None = None, capacity: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Queue:  # fmt: skip
+    ) -> Queue:
         """The queue ``name``; see :class:`Queue`."""
         return self._open("queue", name, namespace=namespace, capacity=capacity, read=read)
 
     def election(
         self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> Election:  # fmt: skip
+    ) -> Election:
         """The election ``name``; see :class:`Election`."""
         return self._open("election", name, namespace=namespace, read=read)
 
@@ -116,40 +116,40 @@ class Openers(Transacting):
     def work_queue(
         self, name: str, *, namespace: str | None = None, attempts: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> WorkQueue:  # fmt: skip
+    ) -> WorkQueue:
         """The work queue ``name``; see :class:`WorkQueue`."""
         return self._open("work_queue", name, namespace=namespace, attempts=attempts, read=read)
 
     def semaphore(
         self, name: str, *, namespace: str | None = None, permits: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Semaphore:  # fmt: skip
+    ) -> Semaphore:
         """The semaphore ``name``; see :class:`Semaphore`."""
         return self._open("semaphore", name, namespace=namespace, permits=permits, read=read)
 
     def read_write_lock(
         self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> ReadWriteLock:  # fmt: skip
+    ) -> ReadWriteLock:
         """The read write lock ``name``; see :class:`ReadWriteLock`."""
         return self._open("read_write_lock", name, namespace=namespace, read=read)
 
     def counter_map(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> CounterMap:  # fmt: skip
+    ) -> CounterMap:
         """The counter map ``name``; see :class:`CounterMap`."""
         return self._open(
             "counter_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
-        )  # fmt: skip
+        )
 
     def multimap(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> Multimap:  # fmt: skip
+    ) -> Multimap:
         """The multimap ``name``; see :class:`Multimap`."""
         return self._open(
             "multimap", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
-        )  # fmt: skip
+        )
 
     def group(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Group:
         """The group ``name``; see :class:`Group`."""
@@ -158,38 +158,38 @@ class Openers(Transacting):
     def sorted_map(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> SortedMap:  # fmt: skip
+    ) -> SortedMap:
         """The sorted map ``name``; see :class:`SortedMap`."""
         return self._open(
             "sorted_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
-        )  # fmt: skip
+        )
 
     def sorted_set(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> SortedSet:  # fmt: skip
+    ) -> SortedSet:
         """The sorted set ``name``; see :class:`SortedSet`."""
         return self._open(
             "sorted_set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
-        )  # fmt: skip
+        )
 
     def latch(
         self, name: str, *, namespace: str | None = None, count: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Latch:  # fmt: skip
+    ) -> Latch:
         """The latch ``name``; see :class:`Latch`."""
         return self._open("latch", name, namespace=namespace, count=count, read=read)
 
     def barrier(
         self, name: str, *, namespace: str | None = None, parties: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Barrier:  # fmt: skip
+    ) -> Barrier:
         """The barrier ``name``; see :class:`Barrier`."""
         return self._open("barrier", name, namespace=namespace, parties=parties, read=read)
 
     def id_generator(
         self, name: str, *, namespace: str | None = None, block: int = 1000, read: ReadLevel = LINEARIZABLE
-    ) -> IdGenerator:  # fmt: skip
+    ) -> IdGenerator:
         """The id generator ``name``; see :class:`IdGenerator`."""
         return self._open("id_generator", name, namespace=namespace, block=block, read=read)
 
@@ -200,7 +200,7 @@ class Openers(Transacting):
     def machine(
         self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Machine:  # fmt: skip
+    ) -> Machine:
         """The machine ``name``; see :class:`Machine`."""
         return self._open("machine", name, namespace=namespace, kind=kind, read=read)
 
@@ -214,7 +214,7 @@ class Openers(Transacting):
 
     def etcd(
         self, name: str = "etcd", *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> Etcd:  # fmt: skip
+    ) -> Etcd:
         """The etcd ``name``; see :class:`Etcd`."""
         return self._open("etcd", name, namespace=namespace, read=read)
 
@@ -270,7 +270,7 @@ class Client(Openers, ClientBase):
     def primitives(
         self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
         together: str | None = None, timeout: float | None = None
-    ) -> Items[Listing]:  # fmt: skip
+    ) -> Items[Listing]:
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
         ``partitions``.
 
@@ -391,7 +391,7 @@ class KeyedHandle(Handle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
         - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events
@@ -410,7 +410,7 @@ class KeyedHandle(Handle):
         return self._iterate(
             timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
             progress=progress, buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Map(KeyedHandle):
@@ -450,7 +450,7 @@ class Map(KeyedHandle):
 
     def get(
         self, key: Key, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value:
         pass another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the
         stored bytes are no value.
@@ -468,7 +468,7 @@ class Map(KeyedHandle):
     def put(
         self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
         client's session; see :class:`Map`.
         """
@@ -477,28 +477,28 @@ class Map(KeyedHandle):
     def get_and_put(
         self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
-    ) -> Entry | None:  # fmt: skip
+    ) -> Entry | None:
         """Sets the entry and returns the one it replaced, or None."""
         return self._call(timeout, "get_and_put", key, value, ttl=ttl, session=session)
 
     def put_if_absent(
         self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, ttl=ttl, session=session)
 
     def replace(
         self, key: Key, value: codec.Value, *, revision: int, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did."""
         return self._call(timeout, "replace", key, value, revision=revision, ttl=ttl, session=session)
 
     def compare_and_set(
         self, key: Key, old: codec.Value, new: codec.Value, *, ttl: float | None = None,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
 
@@ -510,7 +510,7 @@ class Map(KeyedHandle):
     def remove(
         self, key: Key, *, revision: int | None = None, value: codec.Value = _ANY,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
         Returns whether it did. Dicts are compared as by :meth:`compare_and_set`.
         """
@@ -548,7 +548,7 @@ class Map(KeyedHandle):
 
     def add_once(
         self, key: Key, member: Key, *, ttl: float | None = None, timeout: float | None = None
-    ) -> Added:  # fmt: skip
+    ) -> Added:
         """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
         of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
 
@@ -568,7 +568,7 @@ class Map(KeyedHandle):
 
     def wait_for_change(
         self, revisions: Mapping[Key, int], *, timeout: float | None = None
-    ) -> dict[Key, Entry | None]:  # fmt: skip
+    ) -> dict[Key, Entry | None]:
         """Waits until at least one key no longer has the revision that is given for it, where 0 means no
         entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
 
@@ -580,7 +580,7 @@ class Map(KeyedHandle):
     def compute(
         self, key: Key, function: Callable[[Any], codec.Value], default: Any = None, *,
         ttl: float | None = None, timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
         new value. If another client changes the entry meanwhile, the function is called again; the entry
         is set once. An error that the function raises is raised here, and nothing changes. Raises
@@ -598,7 +598,7 @@ class Map(KeyedHandle):
 
     def get_many(
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> dict[Key, codec.Value]:  # fmt: skip
+    ) -> dict[Key, codec.Value]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
         of one partition is read at one moment.
         """
@@ -606,7 +606,7 @@ class Map(KeyedHandle):
 
     def put_many(
         self, items: Mapping[Key, codec.Value], *, ttl: float | None = None, timeout: float | None = None
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
         partition, and is atomic. If the call fails, some commands may have taken effect.
         """
@@ -614,7 +614,7 @@ class Map(KeyedHandle):
 
     def cached(
         self, *, prefix: str | bytes | None = None, timeout: float | None = None
-    ) -> Entering[CachedMap]:  # fmt: skip
+    ) -> Entering[CachedMap]:
         """Keeps a copy of the entries in this process, which a watch keeps true:
         ``with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
 
@@ -634,7 +634,7 @@ class Map(KeyedHandle):
 
     def items(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates over keys and values with ``for``, in no particular order. Each page of up to 1,000
         entries and 256 KiB of one partition is read at one moment. An entry that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
@@ -797,7 +797,7 @@ class Value(Handle):
 
     def get(
         self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are no
         value.
         """
@@ -814,7 +814,7 @@ class Value(Handle):
     def get_and_set(
         self, value: codec.Value, default: Any = None, *, ttl: float | None = None,
         timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
         bytes were no value, the new one is set all the same, and Unreadable is raised.
         """
@@ -822,13 +822,13 @@ class Value(Handle):
 
     def replace(
         self, value: codec.Value, *, revision: int, ttl: float | None = None, timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
         return self._call(timeout, "replace", value, revision=revision, ttl=ttl)
 
     def compare_and_set(
         self, old: codec.Value, new: codec.Value, *, ttl: float | None = None, timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
 
@@ -840,7 +840,7 @@ class Value(Handle):
     def compute(
         self, function: Callable[[Any], codec.Value], default: Any = None, *, ttl: float | None = None,
         timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
         If another client changes the value meanwhile, the function is called again; the value is set
         once. An error that the function raises is raised here, and nothing changes. Raises Unreadable as
@@ -855,7 +855,7 @@ class Value(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with value.watch() as events``. Their kinds are ``put``,
         ``removed`` and ``expired``. The options are
         those of :meth:`Map.watch`.
@@ -863,7 +863,7 @@ class Value(Handle):
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Set(KeyedHandle):
@@ -923,7 +923,7 @@ class Set(KeyedHandle):
 
     def add_all(
         self, elements: Iterable[Key], *, ttl: float | None = None, timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
         elements of one partition and is atomic. If the call fails, some elements may have been added.
         """
@@ -1029,7 +1029,7 @@ class Queue(Handle):
 
     def peek(
         self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Returns the first element without removing it, or ``default`` if there is none."""
         return self._call(timeout, "peek", default, read=read)
 
@@ -1056,7 +1056,7 @@ class Queue(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with queue.watch() as events``. An element that is offered or
         returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
         key is the element's index, which grows along the queue. The options are those of
@@ -1065,7 +1065,7 @@ class Queue(Handle):
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Election(Handle):
@@ -1139,14 +1139,14 @@ class Election(Handle):
     def watch(
         self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
         timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with election.watch() as events``. Their kinds are
         ``led``, whose value is a :class:`Leadership`, and ``vacant``. The options are those of
         :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", position=position, progress=progress, buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
     def anoint(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
         """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
@@ -1240,7 +1240,7 @@ class List(Handle):
     def index(
         self, value: codec.Value, start: int = 0, *, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> int | None:  # fmt: skip
+    ) -> int | None:
         """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
         True differ; the order of dicts' keys does not matter.
 
@@ -1261,7 +1261,7 @@ class List(Handle):
     def slice(
         self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Items[codec.Value]:  # fmt: skip
+    ) -> Items[codec.Value]:
         """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
         the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one moment.
         If other clients insert or remove elements meanwhile, some elements may come twice or not at all.
@@ -1275,7 +1275,7 @@ class List(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with list.watch() as events``. Their kinds are
         ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
         moment. The options are those of :meth:`Map.watch`.
@@ -1287,7 +1287,7 @@ class List(Handle):
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class WorkQueue(Handle):
@@ -1338,7 +1338,7 @@ class WorkQueue(Handle):
     def submit(
         self, value: codec.Value, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
         timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Adds a task and returns its id. Workers get it after ``delay`` seconds.
 
         With ``ttl``, the task waits for a worker until that many seconds from now, and is then removed;
@@ -1350,18 +1350,18 @@ class WorkQueue(Handle):
     def submit_many(
         self, values: Iterable[codec.Value], *, priority: int = 0, delay: float = 0.0,
         ttl: float | None = None, timeout: float | None = None
-    ) -> list[int]:  # fmt: skip
+    ) -> list[int]:
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none.
         """
         return self._call(
             timeout, "submit_many", self._copied(values), priority=priority, delay=delay, ttl=ttl
-        )  # fmt: skip
+        )
 
     def work(
         self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
         timeout: float | None = None
-    ) -> Work:  # fmt: skip
+    ) -> Work:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
         block for each in a task group to work on several at once.
@@ -1375,7 +1375,7 @@ class WorkQueue(Handle):
 
     def take(
         self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
-    ) -> Task:  # fmt: skip
+    ) -> Task:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
         After ``limit`` seconds another worker gets the task, although this one lives, unless it is finished
@@ -1390,7 +1390,7 @@ class WorkQueue(Handle):
 
     def try_take(
         self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
-    ) -> Task | None:  # fmt: skip
+    ) -> Task | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none.
         """
@@ -1399,7 +1399,7 @@ class WorkQueue(Handle):
     def take_many(
         self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0,
         timeout: float | None = None
-    ) -> list[Task]:  # fmt: skip
+    ) -> list[Task]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
         order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
         """
@@ -1414,7 +1414,7 @@ class WorkQueue(Handle):
     def set_limits(
         self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
         running: int | None = None, timeout: float | None = None
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
 
         - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
@@ -1474,7 +1474,7 @@ class WorkQueue(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
         ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
         an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its
@@ -1484,7 +1484,7 @@ class WorkQueue(Handle):
         return self._iterate(
             timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Permit(Held):
@@ -1614,7 +1614,7 @@ class ReadWriteLock(Handle):
 
     def holders(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[ReadWriteHolder]:  # fmt: skip
+    ) -> Items[ReadWriteHolder]:
         """Iterates over the holders, with ``for``. Each page of up to 1,000 is read at one moment."""
         return self._iterate(timeout, "holders", read=read)
 
@@ -1670,7 +1670,7 @@ class CounterMap(KeyedHandle):
 
     def get_many(
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> dict[Key, int]:  # fmt: skip
+    ) -> dict[Key, int]:
         """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
         partition is read at one moment.
         """
@@ -1752,7 +1752,7 @@ class CounterMap(KeyedHandle):
 
     def most_common(
         self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, int]]:  # fmt: skip
+    ) -> Items[tuple[Key, int]]:
         """Iterates over keys and numbers with ``for``, the highest number first, and ends after
         ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
 
@@ -1763,7 +1763,7 @@ class CounterMap(KeyedHandle):
 
     def least_common(
         self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, int]]:  # fmt: skip
+    ) -> Items[tuple[Key, int]]:
         """Like :meth:`most_common`, with the lowest number first."""
         return self._iterate(timeout, "least_common", limit, read=read)
 
@@ -1809,7 +1809,7 @@ class Multimap(Handle):
 
     def get(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> list[codec.Value]:  # fmt: skip
+    ) -> list[codec.Value]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
         values and 256 KiB are read at one moment; for more, see :meth:`values`.
         """
@@ -1817,7 +1817,7 @@ class Multimap(Handle):
 
     def values(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[codec.Value]:  # fmt: skip
+    ) -> Items[codec.Value]:
         """Iterates with ``for`` over the values of ``key``, in the order in which they were put. Each
         page of up to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
@@ -1830,7 +1830,7 @@ class Multimap(Handle):
 
     def contains(
         self, key: Key, value: codec.Value, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Returns whether ``key`` has ``value``."""
         return self._call(timeout, "contains", key, value, read=read)
 
@@ -1881,7 +1881,7 @@ class Multimap(Handle):
 
     def items(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates with ``for`` over pairs of a key and one of its values. The values of a key come one
         after the other, in their order; the keys in no particular order. Pages are like those of
         :meth:`values`.
@@ -1896,7 +1896,7 @@ class Multimap(Handle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = True, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with multimap.watch() as events``. Their kinds are:
 
         - ``put``: the key has one more value, ``event.value``.
@@ -1910,7 +1910,7 @@ class Multimap(Handle):
         return self._iterate(
             timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
             progress=progress, buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Group(Handle):
@@ -1948,7 +1948,7 @@ class Group(Handle):
     def join(
         self, id: Key, metadata: codec.Value = None, *, grace: float | None = None,
         timeout: float | None = None
-    ) -> Membership:  # fmt: skip
+    ) -> Membership:
         """Joins the group and returns the membership, which is held until it is released or its lease is
         lost.
 
@@ -1967,13 +1967,13 @@ class Group(Handle):
     def try_join(
         self, id: Key, metadata: codec.Value = None, *, grace: float | None = None,
         timeout: float | None = None
-    ) -> Membership | None:  # fmt: skip
+    ) -> Membership | None:
         """Like :meth:`join`, but returns None if another client is the member ``id``."""
         return self._obtain(timeout, "try_join", id, metadata, grace=grace)
 
     def member(
         self, id: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Member | None:  # fmt: skip
+    ) -> Member | None:
         """Returns a member, or None if there is none with that id."""
         return self._call(timeout, "member", id, read=read)
 
@@ -2020,7 +2020,7 @@ class Group(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with group.watch() as events``. An event's key is the member's
         id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new metadata;
         ``lost``: its session ended and its grace period began; ``left``. The options are those of
@@ -2029,7 +2029,7 @@ class Group(Handle):
         return self._iterate(
             timeout, "watch", position=position, initial=initial, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class SortedMap(Map):
@@ -2063,37 +2063,37 @@ class SortedMap(Map):
 
     def first(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:  # fmt: skip
+    ) -> tuple[Key, codec.Value] | None:
         """Returns the first key and its value, or None if the map is empty."""
         return self._call(timeout, "first", read=read)
 
     def last(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:  # fmt: skip
+    ) -> tuple[Key, codec.Value] | None:
         """Returns the last key and its value, or None if the map is empty."""
         return self._call(timeout, "last", read=read)
 
     def floor(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:  # fmt: skip
+    ) -> tuple[Key, codec.Value] | None:
         """Returns the entry of ``key``, or else the last one before it; None if there is none."""
         return self._call(timeout, "floor", key, read=read)
 
     def ceiling(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:  # fmt: skip
+    ) -> tuple[Key, codec.Value] | None:
         """Returns the entry of ``key``, or else the first one after it; None if there is none."""
         return self._call(timeout, "ceiling", key, read=read)
 
     def lower(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:  # fmt: skip
+    ) -> tuple[Key, codec.Value] | None:
         """Returns the last entry before ``key``, or None."""
         return self._call(timeout, "lower", key, read=read)
 
     def higher(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:  # fmt: skip
+    ) -> tuple[Key, codec.Value] | None:
         """Returns the first entry after ``key``, or None."""
         return self._call(timeout, "higher", key, read=read)
 
@@ -2111,7 +2111,7 @@ class SortedMap(Map):
     def append(
         self, prefix: str | bytes, value: codec.Value, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
-    ) -> Key:  # fmt: skip
+    ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
         ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix
         are in the order of their calls. Some numbers may be left out.
@@ -2125,7 +2125,7 @@ class SortedMap(Map):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
@@ -2138,7 +2138,7 @@ class SortedMap(Map):
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
         """
@@ -2148,18 +2148,18 @@ class SortedMap(Map):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Items[Page[tuple[Key, codec.Value]]]:  # fmt: skip
+    ) -> Items[Page[tuple[Key, codec.Value]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later
         one. An empty range has one page.
         """
         return self._iterate(
             timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
-        )  # fmt: skip
+        )
 
     def items(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self._iterate(timeout, "items", read=read)
 
@@ -2174,7 +2174,7 @@ class SortedMap(Map):
     def count(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
         of :meth:`range`; :meth:`size` counts all entries without that.
         """
@@ -2183,7 +2183,7 @@ class SortedMap(Map):
     def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
@@ -2230,25 +2230,25 @@ class SortedSet(Set):
 
     def floor(
         self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Key | None:  # fmt: skip
+    ) -> Key | None:
         """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
         return self._call(timeout, "floor", element, read=read)
 
     def ceiling(
         self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Key | None:  # fmt: skip
+    ) -> Key | None:
         """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
         return self._call(timeout, "ceiling", element, read=read)
 
     def lower(
         self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Key | None:  # fmt: skip
+    ) -> Key | None:
         """Returns the last element before ``element``, or None."""
         return self._call(timeout, "lower", element, read=read)
 
     def higher(
         self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Key | None:  # fmt: skip
+    ) -> Key | None:
         """Returns the first element after ``element``, or None."""
         return self._call(timeout, "higher", element, read=read)
 
@@ -2272,7 +2272,7 @@ class SortedSet(Set):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[Key]:  # fmt: skip
+    ) -> Items[Key]:
         """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. None is
         no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
 
@@ -2285,7 +2285,7 @@ class SortedSet(Set):
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[Key]:  # fmt: skip
+    ) -> Items[Key]:
         """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
         return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
 
@@ -2293,14 +2293,14 @@ class SortedSet(Set):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Items[Page[Key]]:  # fmt: skip
+    ) -> Items[Page[Key]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the set: all changes of every partition up to there, and no later
         one. An empty range has one page.
         """
         return self._iterate(
             timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
-        )  # fmt: skip
+        )
 
     def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
         """Iterates over all elements in order; see :meth:`range`."""
@@ -2309,7 +2309,7 @@ class SortedSet(Set):
     def count(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
         :meth:`range`; :meth:`size` counts all elements without that.
         """
@@ -2318,7 +2318,7 @@ class SortedSet(Set):
     def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
         removed. Raises ValueError without an argument: see :meth:`clear`.
 
@@ -2534,13 +2534,13 @@ class Log(Handle):
 
     def get(
         self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> LogEntry | None:  # fmt: skip
+    ) -> LogEntry | None:
         """Returns an entry, or None if it is removed or not there yet."""
         return self._call(timeout, "get", index, read=read)
 
     def read(
         self, from_: int = 0, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[LogEntry]:  # fmt: skip
+    ) -> Items[LogEntry]:
         """Iterates over the entries from the index ``from_`` to the end, with ``for``. Begins with the
         first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
         meanwhile.
@@ -2578,13 +2578,13 @@ class Log(Handle):
 
     def saved(
         self, consumer: str, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> int | None:  # fmt: skip
+    ) -> int | None:
         """Returns the saved position of a consumer, or None if there is no such consumer."""
         return self._call(timeout, "saved", consumer, read=read)
 
     def consumers(
         self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[str, int]]:  # fmt: skip
+    ) -> Items[tuple[str, int]]:
         """Iterates over the names of all consumers and their saved positions, with ``for``."""
         return self._iterate(timeout, "consumers", read=read)
 
@@ -2603,7 +2603,7 @@ class Log(Handle):
     def retain(
         self, *, entries: int | None = None, size: int | None = None, age: float | None = None,
         timeout: float | None = None
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Sets what the log keeps at most from now on: a number of entries, the size of their values in
         bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
         exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
@@ -2621,7 +2621,7 @@ class Log(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on: ``with log.watch() as events``. An entry that is appended is
         ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are
         removed. The options are those of :meth:`Map.watch`.
@@ -2629,7 +2629,7 @@ class Log(Handle):
         return self._iterate(
             timeout, "watch", position=position, initial=initial, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Machine(Handle):
@@ -2653,21 +2653,21 @@ class Machine(Handle):
     def ask(
         self, query: str, *arguments: codec.Value, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist."""
         return self._call(timeout, "ask", query, *arguments, read=read)
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches what the machine emits from now on: ``with machine.watch() as events``. All events
         are of the kind ``put``. The options are those of :meth:`Map.watch`.
         """
         return self._iterate(
             timeout, "watch", key, prefix=prefix, position=position, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Tree(Handle):
@@ -2710,7 +2710,7 @@ class Tree(Handle):
     def create(
         self, path: str, value: codec.Value = None, *, recursive: bool = False, session: bool = False,
         sequential: bool = False, timeout: float | None = None
-    ) -> str | None:  # fmt: skip
+    ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
 
         - ``recursive`` also creates the nodes above it that are missing, with the value None. Otherwise
@@ -2722,11 +2722,11 @@ class Tree(Handle):
         """
         return self._call(
             timeout, "create", path, value, recursive=recursive, session=session, sequential=sequential
-        )  # fmt: skip
+        )
 
     def put(
         self, path: str, value: codec.Value, *, recursive: bool = False, timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Sets the value of a node, or creates the node with it, and returns the value's revision.
         ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
 
@@ -2737,7 +2737,7 @@ class Tree(Handle):
 
     def get(
         self, path: str, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
         are no value.
         """
@@ -2745,7 +2745,7 @@ class Tree(Handle):
 
     def entry(
         self, path: str, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Entry | None:  # fmt: skip
+    ) -> Entry | None:
         """Returns the value of a node with its revisions, or None if there is no such node."""
         return self._call(timeout, "entry", path, read=read)
 
@@ -2755,7 +2755,7 @@ class Tree(Handle):
 
     def set(
         self, path: str, value: codec.Value, *, revision: int | None = None, timeout: float | None = None
-    ) -> int | None:  # fmt: skip
+    ) -> int | None:
         """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
         value still has it. Returns None if nothing was changed. The node's session stays.
         """
@@ -2764,7 +2764,7 @@ class Tree(Handle):
     def remove(
         self, path: str, *, recursive: bool = False, revision: int | None = None,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
 
         ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
@@ -2775,7 +2775,7 @@ class Tree(Handle):
 
     def children(
         self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[str]:  # fmt: skip
+    ) -> Items[str]:
         """Iterates over the names of the nodes right below ``path``, in order, with ``for``. Each page
         of up to 1,000 is read at one moment. There are none if the node does not exist.
         """
@@ -2783,7 +2783,7 @@ class Tree(Handle):
 
     def nodes(
         self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[str, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[str, codec.Value]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
         and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment.
         """
@@ -2801,7 +2801,7 @@ class Tree(Handle):
         self, path: str = "/", *, position: Position | None = None, initial: bool = False,
         previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
         timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches a node and all nodes below it; see :class:`Watch`. The path is
         the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
 
@@ -2811,7 +2811,7 @@ class Tree(Handle):
         return self._iterate(
             timeout, "watch", path, position=position, initial=initial, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Kv(Handle):
@@ -2858,7 +2858,7 @@ class Kv(Handle):
     def get(
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> codec.Value:  # fmt: skip
+    ) -> codec.Value:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision. Raises Unreadable if the stored bytes are no value.
         """
@@ -2867,7 +2867,7 @@ class Kv(Handle):
     def entry(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> KvEntry | None:  # fmt: skip
+    ) -> KvEntry | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision.
         """
@@ -2876,14 +2876,14 @@ class Kv(Handle):
     def contains(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Returns whether ``key`` has an entry, or had one at ``revision``."""
         return self._call(timeout, "contains", key, revision=revision, read=read)
 
     def put(
         self, key: Key, value: codec.Value, *, lease: Numbered | int | None = None,
         timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
         entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
         ended.
@@ -2893,14 +2893,14 @@ class Kv(Handle):
     def put_if_absent(
         self, key: Key, value: codec.Value, *, lease: Numbered | int | None = None,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
         self, key: Key, value: codec.Value, *, revision: int, lease: Numbered | int | None = None,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
         return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
 
@@ -2913,7 +2913,7 @@ class Kv(Handle):
     def transact(
         self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = (), *,
         timeout: float | None = None
-    ) -> TransactionResult:  # fmt: skip
+    ) -> TransactionResult:
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
         moment. Without checks it runs ``then``.
 
@@ -2926,13 +2926,13 @@ class Kv(Handle):
         """
         return self._call(
             timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
-        )  # fmt: skip
+        )
 
     def range(
         self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
@@ -2941,48 +2941,48 @@ class Kv(Handle):
         """
         return self._iterate(
             timeout, "range", start, end, revision=revision, limit=limit, reverse=reverse, read=read
-        )  # fmt: skip
+        )
 
     def prefix(
         self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
         """
         return self._iterate(
             timeout, "prefix", prefix, revision=revision, limit=limit, reverse=reverse, read=read
-        )  # fmt: skip
+        )
 
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[Page[tuple[Key, KvEntry]]]:  # fmt: skip
+    ) -> Items[Page[tuple[Key, KvEntry]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page.
         """
         return self._iterate(
             timeout, "pages", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
             read=read
-        )  # fmt: skip
+        )
 
     def items(
         self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:  # fmt: skip
+    ) -> Items[tuple[Key, codec.Value]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self._iterate(timeout, "items", revision=revision, read=read)
 
     def keys(
         self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[Key]:  # fmt: skip
+    ) -> Items[Key]:
         """Iterates over the keys in order; see :meth:`range`."""
         return self._iterate(timeout, "keys", revision=revision, read=read)
 
     def size(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``.
         """
@@ -2991,7 +2991,7 @@ class Kv(Handle):
     def remove_range(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment however
         many there are. Returns whether there were any. Raises ValueError without an argument: see
         :meth:`clear`.
@@ -3046,7 +3046,7 @@ class Kv(Handle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
         position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
@@ -3061,7 +3061,7 @@ class Kv(Handle):
         return self._iterate(
             timeout, "watch", key, prefix=prefix, revision=revision, position=position, initial=initial,
             previous=previous, progress=progress, buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Etcd(Handle):
@@ -3102,7 +3102,7 @@ class Etcd(Handle):
     def get(
         self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> bytes | None:  # fmt: skip
+    ) -> bytes | None:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision.
         """
@@ -3111,7 +3111,7 @@ class Etcd(Handle):
     def entry(
         self, key: str | bytes, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> EtcdEntry | None:  # fmt: skip
+    ) -> EtcdEntry | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision.
         """
@@ -3119,7 +3119,7 @@ class Etcd(Handle):
 
     def put(
         self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Sets the entry and returns its revision. With ``lease``, the id of one, the entry is removed when
         that ends. Raises CommandRefused if it has ended.
         """
@@ -3127,14 +3127,14 @@ class Etcd(Handle):
 
     def put_if_absent(
         self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
         self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
         timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Sets the entry if ``revision`` is still that of its last change (0: if there is none). Returns
         whether it did.
         """
@@ -3149,7 +3149,7 @@ class Etcd(Handle):
     def transact(
         self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = (), *,
         timeout: float | None = None
-    ) -> EtcdResult:  # fmt: skip
+    ) -> EtcdResult:
         """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
         moment.
 
@@ -3160,13 +3160,13 @@ class Etcd(Handle):
         """
         return self._call(
             timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
-        )  # fmt: skip
+        )
 
     def range(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[EtcdEntry]:  # fmt: skip
+    ) -> Items[EtcdEntry]:
         """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
         ``prefix``, in order, with ``for``. None is no bound. ``limit`` is the most entries to return.
         ``reverse`` begins with the last one.
@@ -3177,13 +3177,13 @@ class Etcd(Handle):
         return self._iterate(
             timeout, "range", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
             read=read
-        )  # fmt: skip
+        )
 
     def size(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Returns the number of all entries, or of those in a range or with a prefix, now or at
         ``revision``.
         """
@@ -3192,7 +3192,7 @@ class Etcd(Handle):
     def remove_range(
         self, start: str | bytes | None = None, end: str | bytes | None = None, *,
         prefix: str | bytes | None = None, timeout: float | None = None
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment.
         Returns how many there were. Without an argument it removes all entries.
         """
@@ -3218,7 +3218,7 @@ class Etcd(Handle):
 
     def lease(
         self, lease: int, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> EtcdLease | None:  # fmt: skip
+    ) -> EtcdLease | None:
         """Returns how long the lease lasts, or None if it has ended."""
         return self._call(timeout, "lease", lease, read=read)
 
@@ -3228,7 +3228,7 @@ class Etcd(Handle):
 
     def lease_keys(
         self, lease: int, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> list[bytes]:  # fmt: skip
+    ) -> list[bytes]:
         """Returns the keys of the entries that end with the lease, in order."""
         return self._call(timeout, "lease_keys", lease, read=read)
 
@@ -3247,7 +3247,7 @@ class Etcd(Handle):
         self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:  # fmt: skip
+    ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
@@ -3260,7 +3260,7 @@ class Etcd(Handle):
         return self._iterate(
             timeout, "watch", key, prefix=prefix, revision=revision, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes
-        )  # fmt: skip
+        )
 
 
 class Session(Remote):
@@ -3545,7 +3545,7 @@ class Membership(Held):
 
     def acknowledge(
         self, message: Message, reply: codec.Value = None, *, timeout: float | None = None
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits.
         """

@@ -28,11 +28,11 @@ def method(name: str, parameters: list[str], returned: str, text: str, body: str
     head = f"    def {name}({', '.join(parameters)}) -> {returned}:"
     if len(head) > WIDTH:
         inside = filled(parameters, 8)
-        head = f"    def {name}(\n{inside}\n    ) -> {returned}:  # fmt: skip"
+        head = f"    def {name}(\n{inside}\n    ) -> {returned}:"
     line = f"        {body}"
     if len(line) > WIDTH:
         start, _, rest = line.partition("(")
-        line = f"{start}(\n{filled(_split(rest[:-1]), 12)}\n        )  # fmt: skip"
+        line = f"{start}(\n{filled(_split(rest[:-1]), 12)}\n        )"
     return f"\n{head}\n{text}{line}\n"
 
 

@@ -115,4 +115,4 @@ class Administrator:
                 {"partition": at, "slot": place, "group": shard_map.group(place)}
                 for at, place in enumerate(slots)
             ],
-        }  # fmt: skip
+        }

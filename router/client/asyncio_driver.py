@@ -80,7 +80,7 @@ class AsyncioDriver(ClientDriver):
     def __init__(
         self, core: SessionCore, dial: Dial = _dial_tcp, clock: Callable[[], int] = boottime_ms,
         tell: Tell | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(core, clock, tell)
         self._dial: Final = dial
         self._loop: Final = asyncio.get_running_loop()

@@ -40,7 +40,7 @@ class CallSpan:
         found = span.get_span_context()
         self._context: Final = b"".join((
             found.trace_id.to_bytes(16, "big"), found.span_id.to_bytes(8, "big"), bytes((found.trace_flags,)),
-        ))  # fmt: skip
+        ))
         self._sent_ns = 0
         self._sends = 0
         self._address = ""
@@ -58,7 +58,7 @@ class CallSpan:
             way = self._tracer.start_span(
                 "send", context=trace.set_span_in_context(span), start_time=self._began_ns,
                 attributes={"server.address": self._address, "quorate.sends": self._sends},
-            )  # fmt: skip
+            )
             way.end(self._sent_ns)
         if isinstance(error, Exception):
             span.set_attribute("error.type", type(error).__name__)
@@ -94,7 +94,7 @@ class CallTracer:
         span = self._tracer.start_span(f"{type_} {operation}", kind=SpanKind.CLIENT, attributes={
             "db.system.name": "quorate", "db.operation.name": operation, "quorate.type": type_,
             "db.namespace": call.ref.namespace, "db.collection.name": call.ref.name,
-        })  # fmt: skip
+        })
         if not span.is_recording():
             return outcome
         call.trace = CallSpan(self._tracer, span)

@@ -51,7 +51,7 @@ def connect(
     url: str | None = None, *, session_timeout: float = 10.0, namespace: str | None = None,
     name: str | None = None, tls: Tls | None = None, token: str | os.PathLike[str] | None = None,
     plaintext_token: bool = False, tracing: float | None = None,
-) -> AbstractAsyncContextManager[Client]:  # fmt: skip
+) -> AbstractAsyncContextManager[Client]:
     """Connects to a cluster for the length of an ``async with`` block, under trio or asyncio::
 
         async with quorate.connect("quorate://127.0.0.1:7400") as client:
@@ -100,7 +100,7 @@ def connect(
         where.addresses, session_timeout=session_timeout, namespace=space, name=name, tell=log_outage,
         credentials=None if files is None else Credentials(with_environment(files)), token=source,
         tracing=tracing,
-    )  # fmt: skip
+    )
 
 
 def attach(
@@ -109,7 +109,7 @@ def attach(
     clock: Callable[[], int] = boottime_ms, random: Random | None = None, tell: Tell | None = None,
     credentials: Credentials | None = None, token: TokenSource | None = None,
     tracing: float | None = None,
-) -> AbstractAsyncContextManager[Client]:  # fmt: skip
+) -> AbstractAsyncContextManager[Client]:
     """Does the work of :func:`connect`, for nodes at ``addresses`` that ``dial`` connects to: a
     ``trio_driver.Dial`` or ``asyncio_driver.Dial``, by default over TCP, with TLS if there are
     ``credentials``. Simulations pass their own ``clock`` and ``random``. ``tell`` is called when an outage
@@ -121,7 +121,7 @@ def attach(
     core = SessionCore(
         chance.randbytes(16), addresses, chance, name=shown, settings=settings,
         token=None if token is None else token.token_for, identity=_identity(credentials, token),
-    )  # fmt: skip
+    )
 
     def driver() -> ClientDriver:
         made: Any = _driver_class()  # Each takes links of its own kind.
@@ -324,7 +324,7 @@ class Client(Openers):
     def primitives(
         self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
         together: str | None = None,
-    ) -> AsyncIterator[Listing]:  # fmt: skip
+    ) -> AsyncIterator[Listing]:
         """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
         ``partitions``.
 
@@ -374,7 +374,7 @@ class Client(Openers):
     def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, deferred: bool = False, carry_on: bool = False,
-    ) -> Awaitable[Answer]:  # fmt: skip
+    ) -> Awaitable[Answer]:
         """See ``ClientPort.command``.
 
         :meta private:
@@ -393,7 +393,7 @@ class Client(Openers):
     def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, read: ReadLevel | None = None,
-    ) -> Awaitable[Answer | None]:  # fmt: skip
+    ) -> Awaitable[Answer | None]:
         """See ``ClientPort.query``.
 
         :meta private:
@@ -426,7 +426,7 @@ class Client(Openers):
         self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
         prefix: bytes | None = None, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> WatchPort:  # fmt: skip
+    ) -> WatchPort:
         """See ``ClientPort.watch``.
 
         :meta private:
@@ -434,7 +434,7 @@ class Client(Openers):
         return ClientWatch(
             self._driver, ref, after=after, key=key, prefix=prefix, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
-        )  # fmt: skip
+        )
 
     async def delete(self, ref: Reference) -> bool:
         """See ``ClientPort.delete``.

@@ -64,7 +64,7 @@ class Place:
     __slots__ = (
         "call", "due_ms", "has_let_go", "holders", "is_doomed", "lease", "name", "partition", "primitive",
         "promised_ms", "slot",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, name: tuple[str, str], slot: int, primitive: PrimitiveId, partition: int, lease: SlotLease
@@ -150,7 +150,7 @@ class _PartitionGuard(LeaseGuard):
     def __init__(
         self, held: HeldPartition, entered: list[LeaseGuard], lease: SlotLease, clock: Clock,
         scope: Cancellable, guards: Guards,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(lease, clock, scope, guards)
         self._held: Final = held
         self._entered: Final = entered

@@ -66,12 +66,12 @@ class Openers(Transacting):
     def map(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> Map:  # fmt: skip
+    ) -> Map:
         """The map ``name``; see :class:`~quorate.primitives.map.Map`."""
         return cast(
             "Map",
             self.open("map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
-        )  # fmt: skip
+        )
 
     def counter(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Counter:
         """The counter ``name``; see :class:`~quorate.primitives.counter.Counter`."""
@@ -80,11 +80,11 @@ class Openers(Transacting):
     def lock(
         self, name: str, *, namespace: str | None = None, reentrant: bool = False, delay: float | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Lock:  # fmt: skip
+    ) -> Lock:
         """The lock ``name``; see :class:`~quorate.primitives.lock.Lock`."""
         return cast(
             "Lock", self.open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
-        )  # fmt: skip
+        )
 
     def value(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Value:
         """The value ``name``; see :class:`~quorate.primitives.value.Value`."""
@@ -93,23 +93,23 @@ class Openers(Transacting):
     def set(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> Set:  # fmt: skip
+    ) -> Set:
         """The set ``name``; see :class:`~quorate.primitives.set.Set`."""
         return cast(
             "Set",
             self.open("set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
-        )  # fmt: skip
+        )
 
     def queue(
         self, name: str, *, namespace: str | None = None, capacity: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Queue:  # fmt: skip
+    ) -> Queue:
         """The queue ``name``; see :class:`~quorate.primitives.queue.Queue`."""
         return cast("Queue", self.open("queue", name, namespace=namespace, capacity=capacity, read=read))
 
     def election(
         self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> Election:  # fmt: skip
+    ) -> Election:
         """The election ``name``; see :class:`~quorate.primitives.election.Election`."""
         return cast("Election", self.open("election", name, namespace=namespace, read=read))
 
@@ -120,48 +120,48 @@ class Openers(Transacting):
     def work_queue(
         self, name: str, *, namespace: str | None = None, attempts: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> WorkQueue:  # fmt: skip
+    ) -> WorkQueue:
         """The work queue ``name``; see :class:`~quorate.primitives.work_queue.WorkQueue`."""
         return cast(
             "WorkQueue", self.open("work_queue", name, namespace=namespace, attempts=attempts, read=read)
-        )  # fmt: skip
+        )
 
     def semaphore(
         self, name: str, *, namespace: str | None = None, permits: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Semaphore:  # fmt: skip
+    ) -> Semaphore:
         """The semaphore ``name``; see :class:`~quorate.primitives.semaphore.Semaphore`."""
         return cast(
             "Semaphore", self.open("semaphore", name, namespace=namespace, permits=permits, read=read)
-        )  # fmt: skip
+        )
 
     def read_write_lock(
         self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> ReadWriteLock:  # fmt: skip
+    ) -> ReadWriteLock:
         """The read write lock ``name``; see :class:`~quorate.primitives.read_write_lock.ReadWriteLock`."""
         return cast("ReadWriteLock", self.open("read_write_lock", name, namespace=namespace, read=read))
 
     def counter_map(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> CounterMap:  # fmt: skip
+    ) -> CounterMap:
         """The counter map ``name``; see :class:`~quorate.primitives.counter_map.CounterMap`."""
         return cast(
             "CounterMap",
             self.open(
                 "counter_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
             )
-        )  # fmt: skip
+        )
 
     def multimap(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> Multimap:  # fmt: skip
+    ) -> Multimap:
         """The multimap ``name``; see :class:`~quorate.primitives.multimap.Multimap`."""
         return cast(
             "Multimap",
             self.open("multimap", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
-        )  # fmt: skip
+        )
 
     def group(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Group:
         """The group ``name``; see :class:`~quorate.primitives.group.Group`."""
@@ -170,48 +170,48 @@ class Openers(Transacting):
     def sorted_map(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> SortedMap:  # fmt: skip
+    ) -> SortedMap:
         """The sorted map ``name``; see :class:`~quorate.primitives.sorted_map.SortedMap`."""
         return cast(
             "SortedMap",
             self.open(
                 "sorted_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
             )
-        )  # fmt: skip
+        )
 
     def sorted_set(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
         read: ReadLevel = LINEARIZABLE
-    ) -> SortedSet:  # fmt: skip
+    ) -> SortedSet:
         """The sorted set ``name``; see :class:`~quorate.primitives.sorted_set.SortedSet`."""
         return cast(
             "SortedSet",
             self.open(
                 "sorted_set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
             )
-        )  # fmt: skip
+        )
 
     def latch(
         self, name: str, *, namespace: str | None = None, count: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Latch:  # fmt: skip
+    ) -> Latch:
         """The latch ``name``; see :class:`~quorate.primitives.latch.Latch`."""
         return cast("Latch", self.open("latch", name, namespace=namespace, count=count, read=read))
 
     def barrier(
         self, name: str, *, namespace: str | None = None, parties: int | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Barrier:  # fmt: skip
+    ) -> Barrier:
         """The barrier ``name``; see :class:`~quorate.primitives.barrier.Barrier`."""
         return cast("Barrier", self.open("barrier", name, namespace=namespace, parties=parties, read=read))
 
     def id_generator(
         self, name: str, *, namespace: str | None = None, block: int = 1000, read: ReadLevel = LINEARIZABLE
-    ) -> IdGenerator:  # fmt: skip
+    ) -> IdGenerator:
         """The id generator ``name``; see :class:`~quorate.primitives.id_generator.IdGenerator`."""
         return cast(
             "IdGenerator", self.open("id_generator", name, namespace=namespace, block=block, read=read)
-        )  # fmt: skip
+        )
 
     def log(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Log:
         """The log ``name``; see :class:`~quorate.primitives.log.Log`."""
@@ -220,7 +220,7 @@ class Openers(Transacting):
     def machine(
         self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
         read: ReadLevel = LINEARIZABLE
-    ) -> Machine:  # fmt: skip
+    ) -> Machine:
         """The machine ``name``; see :class:`~quorate.primitives.own.Machine`."""
         return cast("Machine", self.open("machine", name, namespace=namespace, kind=kind, read=read))
 
@@ -234,6 +234,6 @@ class Openers(Transacting):
 
     def etcd(
         self, name: str = "etcd", *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> Etcd:  # fmt: skip
+    ) -> Etcd:
         """The etcd ``name``; see :class:`~quorate.primitives.etcd.Etcd`."""
         return cast("Etcd", self.open("etcd", name, namespace=namespace, read=read))

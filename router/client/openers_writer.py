@@ -68,7 +68,7 @@ def package(text: str) -> str:
     return _with_imports(text, (
         f"from {found.module} import {name} as {name}"
         for found in TYPES for name in (found.handle, *found.exports)
-    ))  # fmt: skip
+    ))
 
 
 def _with_imports(text: str, lines: Iterable[str]) -> str:

@@ -98,7 +98,7 @@ class TrioDriver(ClientDriver):
     def __init__(
         self, core: SessionCore, dial: Dial = dial_tcp, clock: Callable[[], int] = boottime_ms,
         tell: Tell | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         super().__init__(core, clock, tell)
         self._dial: Final = dial
         self._dials: dict[int, trio.CancelScope] = {}

@@ -150,7 +150,7 @@ _SUCCESS_HEAD: Final = frame(HEADERS, END_HEADERS | END_STREAM, 0, SUCCESS)[:5]
 _GREETING: Final = frame(
     SETTINGS, 0, 0,
     struct.pack(">HIHI", MAX_CONCURRENT_STREAMS, STREAMS_MAX, MAX_HEADER_LIST_SIZE, LIST_BYTES_MAX),
-) + frame(WINDOW_UPDATE, 0, 0, (WINDOW_BYTES - STREAM_WINDOW_BYTES).to_bytes(4, "big"))  # fmt: skip
+) + frame(WINDOW_UPDATE, 0, 0, (WINDOW_BYTES - STREAM_WINDOW_BYTES).to_bytes(4, "big"))
 
 
 class NotHttp2(Exception):
@@ -173,7 +173,7 @@ class Call:
         "cancel", "credit", "drained", "failure", "has_begun", "has_ended", "held", "is_answered",
         "is_over", "is_socket", "large_bytes", "leave", "missing", "offset", "partial", "path", "read",
         "received", "request", "status", "stream", "take", "unsent", "unsent_bytes", "used",
-    )  # fmt: skip
+    )
 
     def __init__(self, stream: int, request: Request) -> None:
         self.stream: Final = stream
@@ -264,7 +264,7 @@ class Connection:
         "is_greeted",
         "needing_leader",
         "postponed",
-    )  # fmt: skip
+    )
 
     def __init__(self) -> None:
         self._in = b""
@@ -629,7 +629,7 @@ class Connection:
         elif (
             call.partial is None and size >= PREFIX_BYTES and not payload[0] and call.request.body_bytes < 0
             and int.from_bytes(payload[1:5], "big") == size - PREFIX_BYTES and call.request.is_grpc
-        ):  # fmt: skip
+        ):
             events.append((call, payload[PREFIX_BYTES:], call.has_ended))  # Mostly, a frame has one message.
         else:
             self._messages(call, payload, events)
@@ -812,7 +812,7 @@ class Connection:
             call.has_begun or call.is_over or not call.has_ended or not self._encoder.is_ready
             or size > FRAME_BYTES_MAX or size > self._window or size > self._stream_window - call.used
             or self._ready >= READY_BYTES
-        ):  # fmt: skip
+        ):
             self.send(call, message)
             self.end(call)
             return
@@ -825,7 +825,7 @@ class Connection:
             _BEGIN_HEAD, stream, BEGIN,
             _FRAME_PREFIX.pack(size >> 8, size & 0xFF, DATA, 0, call.stream, 0, size - PREFIX_BYTES), message,
             _SUCCESS_HEAD, stream, SUCCESS,
-        )))  # fmt: skip
+        )))
 
     def send(self, call: Call, message: bytes) -> None:
         """Sends one of several messages, as soon as the client's windows allow."""

@@ -28,7 +28,7 @@ _STATIC_TEXTS: Final = (
     "last-modified", "link", "location", "max-forwards", "proxy-authenticate", "proxy-authorization", "range",
     "referer", "refresh", "retry-after", "server", "set-cookie", "strict-transport-security",
     "transfer-encoding", "user-agent", "vary", "via", "www-authenticate",
-)  # fmt: skip
+)
 
 
 def _field(text: str) -> Field:

@@ -11,7 +11,7 @@ _PSEUDO: Final[dict[bytes, int]] = {b":method": 1, b":scheme": 2, b":path": 4, b
 _NEEDED: Final = 7
 _OF_CONNECTIONS: Final = frozenset({
     b"connection", b"proxy-connection", b"keep-alive", b"transfer-encoding", b"upgrade",
-})  # fmt: skip
+})
 """Headers of HTTP/1, which HTTP/2 forbids."""
 _UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _DIGITS_MAX: Final = 8
@@ -30,7 +30,7 @@ class Request:
     __slots__ = (
         "body_bytes", "encoding", "headers", "is_grpc", "method", "needs_leader", "path", "timeout_s",
         "token",
-    )  # fmt: skip
+    )
 
     def __init__(self, headers: list[Field]) -> None:
         """Raises :class:`Malformed`."""

@@ -110,7 +110,7 @@ class Call:
         "watch",
         "withdrawal",
         "withdraws",
-    )  # fmt: skip
+    )
 
     def __init__(self, kind: int, type: int, op: int, args: bytes, body: bytes) -> None:
         # What is asked.
@@ -238,7 +238,7 @@ class Call:
         return join_command(
             head, self.sequence, acknowledged, self.primitive, self.partition, type_, op, exceptions, args,
             body,
-        )  # fmt: skip
+        )
 
     def batch_record(
         self, head: bytes, calls: list[Call], acknowledged: int, exceptions: tuple[int, ...]
@@ -247,7 +247,7 @@ class Call:
         return join_batch(
             head, self.sequence, acknowledged, self.primitive, self.partition, self.type, self.op, exceptions,
             [call.args for call in calls], [call.body for call in calls],
-        )  # fmt: skip
+        )
 
     def may_follow(self, call: Call) -> bool:
         """Whether this call may follow ``call`` in one record, given successive numbers."""
@@ -275,7 +275,7 @@ class QueryEncoder:
         fields = (
             slot, epoch, primitive.slot, primitive.revision, partition, call.type, call.op, call.read, bound,
             size,
-        )  # fmt: skip
+        )
         if fields != self._fields:
             self._header = query_header(
                 slot, epoch, primitive, partition, call.type, call.op, call.read, bound, size
@@ -418,7 +418,7 @@ class SessionContext:
     __slots__ = (
         "_first_epochs", "_incarnation", "finished", "former_numbers", "has_level_of_holds", "has_moved",
         "lost", "random", "session_id", "settings", "shard_map",
-    )  # fmt: skip
+    )
 
     def __init__(self, session_id: bytes, settings: SessionSettings, random: Random) -> None:
         self.session_id: Final = session_id

@@ -56,7 +56,7 @@ class CatalogRequests:
     def names(
         self, now_ms: int, group: GroupId, namespace: str, prefix: str, after: str, type: int, *,
         token: Any = None,
-    ) -> Call:  # fmt: skip
+    ) -> Call:
         """Starts fetching a page of a group's names; see ``CatalogOp.LIST``. The shard map must be known."""
         args = [namespace, prefix, after, PAGE_NAMES, type]
         call = self._made(CallKind.QUERY, CatalogOp.LIST, args, token)

@@ -108,12 +108,12 @@ class Connections:
     """All connections, and what the driver has to do for them at the next poll."""
 
     __slots__ = ("_close", "_dial", "_map_asked", "_map_ms", "_name", "_out", "_outgoing", "_token",
-                 "next_request", "routes", "settings", "wake_ms")  # fmt: skip
+                 "next_request", "routes", "settings", "wake_ms")
 
     def __init__(
         self, addresses: Sequence[str], random: Random, name: str, settings: SessionSettings,
         token: Callable[[str], str] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``token`` returns the client's token for an address. It may raise ``PermissionDenied``."""
         self._token: Final = token
         self.routes: Final = Routes(addresses, random, settings)

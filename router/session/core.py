@@ -62,7 +62,7 @@ class Output:
     def __init__(
         self, frames: list[tuple[int, bytes]], close: list[int], dial: list[tuple[int, str]],
         finished: list[Call], lost: list[LeaseClock], watches: list[SessionWatch], wake_ms: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.frames: Final = frames
         """Bytes to send, each with its connection."""
         self.close: Final = close
@@ -90,7 +90,7 @@ class SessionCore:
         self, session_id: bytes, addresses: Sequence[str], random: Random, *, name: str = "",
         settings: SessionSettings = SessionSettings(),  # noqa: B008  # immutable, so safe to share
         token: Callable[[str], str] | None = None, identity: str = "",
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``identity`` names the files with the client's token and certificate. Their contents may change."""
         self.session_id: Final = session_id
         self.settings: Final = settings
@@ -124,7 +124,7 @@ class SessionCore:
         self, now_ms: int, ref: Reference, op: int, args: list[Any], body: bytes = b"",
         key: bytes | None = None, partition: int | None = None, deferred: bool = False,
         carry_on: bool = False, token: Any = None,
-    ) -> Call:  # fmt: skip
+    ) -> Call:
         """Starts a command; see ``handle.ClientPort``. Raises :class:`Overloaded` if too many calls are under
         way, and :class:`TooLarge` if the arguments are over their limit."""
         call = self._dispatcher.make(CallKind.COMMAND, ref, op, args, body, key, partition)
@@ -135,7 +135,7 @@ class SessionCore:
         self, now_ms: int, ref: Reference, op: int, args: list[Any], body: bytes = b"",
         key: bytes | None = None, partition: int | None = None, read: ReadLevel | None = None,
         token: Any = None,
-    ) -> Call:  # fmt: skip
+    ) -> Call:
         """Starts a query, linearizable unless ``read`` says otherwise. Its answer is None if the primitive
         does not exist. Raises like :meth:`command`, and TypeError if ``read`` is no read level. A position of
         another primitive fails the call."""

@@ -32,7 +32,7 @@ class Dispatcher:
         "has_new_commands",
         "resolved",
         "resolver",
-    )  # fmt: skip
+    )
 
     def __init__(self, context: SessionContext, reads: ReplicaReads) -> None:
         self._reads: Final = reads
@@ -55,7 +55,7 @@ class Dispatcher:
     def make(
         self, kind: int, ref: Reference, op: int, args: list[Any], body: bytes, key: bytes | None,
         partition: int | None,
-    ) -> Call:  # fmt: skip
+    ) -> Call:
         """Creates a user's call. Raises :class:`Overloaded` if too many calls are under way, and
         :class:`TooLarge` if the arguments are over their limit."""
         packed = pack(args)

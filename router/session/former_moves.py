@@ -99,7 +99,7 @@ class MovedRegistration(ProbingRegistration):
 
     __slots__ = (
         "_is_confirmed", "_is_unknown", "_source", "_wanted_until_ms", "barred_in", "is_shared", "is_surplus",
-    )  # fmt: skip
+    )
 
     def __init__(self, group: GroupId, slot: int, context: SessionContext, pace: Pace) -> None:
         super().__init__(group, context, pace)

@@ -47,7 +47,7 @@ class GroupSession(Pace):
         "seen",
         "seen_of_all",
         "used_ms",
-    )  # fmt: skip
+    )
 
     def __init__(self, group: GroupId, context: SessionContext) -> None:
         super().__init__(context)

@@ -109,7 +109,7 @@ class HeldAnswers:
         return [
             one for one in released
             if one.call.request == one.request and one.call.link is None and one.call.queue is None
-        ]  # fmt: skip
+        ]
 
     def tick(self, now_ms: int) -> None:
         """Moves or ends the streams that delay answers for too long."""
@@ -133,7 +133,7 @@ class HeldAnswers:
                 self._owner.fail(now_ms, stream, WatchOverflow(
                     "the watch's buffer was full while an answer waited for its events: take events faster or"
                     " use a larger buffer, and resume from the position"
-                ))  # fmt: skip
+                ))
         elif waited_ms >= WAIT_MS:
             text = "no reachable replica has the events that an answer depends on; resume from the position"
             self._owner.fail(now_ms, stream, Unavailable(text))
@@ -153,6 +153,6 @@ class HeldAnswers:
             if (
                 one is not None and one.is_up and one is not stream.link and waited_ms >= after_ms
                 and not one.has_no_room and not one.is_silent
-            ):  # fmt: skip
+            ):
                 return one
         return None

@@ -45,7 +45,7 @@ class Keepalives:
         alive = [
             (group, registration) for group in groups.values() for registration in group.registrations()
             if registration.state is RegistrationState.READY
-        ]  # fmt: skip
+        ]
         if not any(registration.keepalive_ms <= now_ms for _, registration in alive):
             return
         together: dict[int, tuple[NodeLink, list[list[int]]]] = {}
@@ -83,7 +83,7 @@ class Keepalives:
     def replied(
         self, now_ms: int, items: list[Any], groups: Mapping[GroupId, GroupSession],
         dirty: MutableMapping[GroupId, GroupSession], *, follows: bool = False,
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Handles a KEEPALIVE_REPLY: confirms leases and ends registrations that are gone. Adds the groups
         that changed to ``dirty``. Returns False if a lease is not confirmed because the client's shard map is
         out of date. ``follows``: the node has the feature ``moves``."""

@@ -19,7 +19,7 @@ class LeaseClock:
     sleeps."""
 
     __slots__ = ("_lease_ms", "_settings", "_suspended_after_ms", "confirmed_ms", "group", "hold_count",
-                 "is_lost", "number", "watchers")  # fmt: skip
+                 "is_lost", "number", "watchers")
 
     def __init__(self, settings: SessionSettings, group: int, number: int, sent_ms: int) -> None:
         self.group: Final = group

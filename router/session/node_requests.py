@@ -41,7 +41,7 @@ class NodeRequests:
     """Status and admin requests under way."""
 
     __slots__ = ("_asked", "_avoided", "_connections", "_dispatcher", "_maps", "_next", "_refused",
-                 "_unsent")  # fmt: skip
+                 "_unsent")
 
     def __init__(self, connections: Connections, dispatcher: Dispatcher) -> None:
         self._connections: Final = connections

@@ -48,7 +48,7 @@ class Pipeline:
         "revision",
         "slot",
         "waiting",
-    )  # fmt: skip
+    )
 
     def __init__(self, slot: int) -> None:
         self.slot: Final = slot

@@ -94,7 +94,7 @@ class Registration(SlotCommands):
     __slots__ = (
         "_end_request", "_register_request", "_registered_ms", "count", "is_moving", "keepalive_ms", "lease",
         "number", "slot", "state", "suspect_ms",
-    )  # fmt: skip
+    )
 
     def __init__(self, group: GroupId, context: SessionContext, pace: Pace) -> None:
         super().__init__(group, context, pace)

@@ -29,7 +29,7 @@ class NodeLink:
         "address", "awaited", "connection", "has_no_room", "heard_ms", "inflight_bytes", "is_refused",
         "is_silent", "is_up", "leaving", "maps_due", "node_id", "probed", "probed_ms", "prompt", "protocol",
         "reason", "requests", "streams",
-    )  # fmt: skip
+    )
 
     def __init__(self, connection: int, address: str, now_ms: int) -> None:
         self.connection: Final = connection
@@ -163,7 +163,7 @@ class Routes:
         "nodes",
         "shard_map",
         "was_up",
-    )  # fmt: skip
+    )
 
     def __init__(self, seeds: Sequence[str], random: Random, settings: SessionSettings) -> None:
         self._settings: Final = settings

@@ -43,7 +43,7 @@ class WatchStream:
         "tries",
         "watch",
         "window",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, watch: SessionWatch, partition: int, slot: SlotId, after: int | None, window: int
@@ -167,12 +167,12 @@ class SessionWatch:
         "streams",
         "token",
         "window_bytes",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, ref: Reference, *, after: Position | None, key: bytes | None, prefix: bytes | None,
         previous: bool, progress: bool, buffer_bytes: int, token: Any,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.ref: Final = Reference(ref.namespace, ref.name, ref.type, None, None)
         """The watch's own reference, so that calls which resolve the same name do not change what is watched.
         """

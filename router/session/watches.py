@@ -65,7 +65,7 @@ class Watches:
         "held_answers",
         "streams",
         "woken",
-    )  # fmt: skip
+    )
 
     def __init__(self, dispatcher: Dispatcher, connections: Connections) -> None:
         self._dispatcher: Final = dispatcher
@@ -98,12 +98,12 @@ class Watches:
         self, now_ms: int, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
         prefix: bytes | None = None, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, token: Any = None,
-    ) -> SessionWatch:  # fmt: skip
+    ) -> SessionWatch:
         """Starts a watch; see ``handle.ClientPort``."""
         watch = SessionWatch(
             ref, after=after, key=key, prefix=prefix, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes, token=token,
-        )  # fmt: skip
+        )
         self._watches[watch] = None
         self._resolve(now_ms, watch)
         return watch
@@ -309,7 +309,7 @@ class Watches:
             stream.id, session.group, stream.slot, context.epoch(stream.slot), *watch.primitive,
             stream.partition, watch.ref.type, after, watch.flags, watch.key, stream.credit,
             number,
-        )))  # fmt: skip
+        )))
         self._connections.wake_by(now_ms + ANSWER_MS)
 
     def _unwatch(self, stream: WatchStream) -> None:

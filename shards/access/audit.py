@@ -85,7 +85,7 @@ TARGETS: Final[dict[str, str]] = {
     "role-remove": "role {0}", "token-add": "token {0} of {1}", "token-revoke": "token {0}",
     "group-transfer": "group {0} to {node1}", "session-end": "session {1} in group {0}", "backup": "cluster",
     "quota-set": "namespace {0}, {1} keys", "limits-set": "namespace {0}, limits {rest}",
-}  # fmt: skip
+}
 """How the log shows the arguments of each operation: ``{0}`` is the first one, ``{node0}`` the name of the
 node with that id, ``{rest}`` all but the first one, ``{grant}`` what a right is narrowed to. An operation
 that is missing here shows none of its arguments, so that no secret gets into the log by mistake."""

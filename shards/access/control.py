@@ -108,14 +108,14 @@ class AccessControl:
         "_access", "_ask", "_audit", "_closing", "_cluster", "_connected", "_groups", "_node", "_out",
         "_questions", "_route", "_subjects", "_unchecked", "_up", "_withdraw_forwarded", "_withdrawn",
         "guards",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
         up: Mapping[NodeId, bytes], out: Outbox, withdraw_forwarded: Callable[[int, Outbox], None],
         route: Route, send_request: SendRequest, audit: Audit,
         ask: Callable[[str, list[Any], Callable[[int, bytes], object]], object],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``withdraw_forwarded`` asks other nodes to drop the requests that were forwarded to them for a
         connection. ``ask`` sends an administrator's request of this node itself to a group's leader."""
         self._node: Final = node

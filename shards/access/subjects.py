@@ -62,7 +62,7 @@ class Subjects:
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], questions: NameQuestions,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._questions: Final = questions

@@ -40,7 +40,7 @@ class Administration:
     __slots__ = (
         "_audit", "_cluster", "_connected", "_groups", "_next_node", "_node", "_now_ms", "_observation",
         "_of_cluster", "_of_groups", "_refusal", "_send_request", "_taken", "_under_way",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes],
@@ -48,7 +48,7 @@ class Administration:
         refusal: Callable[[Guard, str], str | None],
         audit: Callable[[Guard, int, str, list[Any], bool], None], under_way: UnderWay,
         of_groups: GroupAdministration, of_cluster: ClusterAdministration, observation: Observation,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``next_node`` names the node to forward a request to whose group is not led here. ``refusal`` says
         why a client may not ask for an operation, and ``audit`` records what it asks for."""
         self._node: Final = node

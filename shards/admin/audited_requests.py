@@ -12,7 +12,7 @@ from quorate.shards.system.known_cluster import KnownCluster
 READING: Final = frozenset((
     "access", "cluster", "plan", "replicas", "report", "group", "sessions", "session", "session-holds",
     "backup", "busiest", "observe", "clients", "contended", "claims", "held", "name", "use", "quotas",
-))  # fmt: skip
+))
 """Operations that change nothing."""
 OPERATION_CHARS_MAX: Final = 40
 _USER_AT: Final = {"user-set": 0, "user-remove": 0, "token-add": 1}

@@ -57,13 +57,13 @@ class ClusterAdministration:
     __slots__ = (
         "_cluster", "_connected", "_is_balancing", "_levels", "_node", "_now_ms", "_observations",
         "_quota_use", "access", "operations",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, up: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels], observations: Callable[[int], Observations],
         is_balancing: Callable[[int], bool], quota_use: Mapping[str, Mapping[str, int]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``quota_use``: what the namespaces that have quotas use, by kind, as counted last."""
         self._node: Final = node
         self._cluster: Final = cluster
@@ -82,7 +82,7 @@ class ClusterAdministration:
             "slot-move": self._move_slots, "quota-set": self._set_quota, "quotas": self._quotas,
             "limits-set": self._set_limits,
             **self.access.operations,
-        }  # fmt: skip
+        }
 
     def run(self, now_ms: int, operation: str, arguments: list[Any]) -> Outcome:
         """Checks a request. Raises :class:`Refusal`."""
@@ -114,7 +114,7 @@ class ClusterAdministration:
                 leaderships[placed[0].node] += 1
         voters = {
             one.node for one in cluster.placements[SYSTEM_GROUP] if one.role == ReplicaRole.VOTER
-        }  # fmt: skip
+        }
         up = self._connected
         nodes = [
             {
@@ -126,7 +126,7 @@ class ClusterAdministration:
                 "peer": info.peer_address,
             }
             for node, info in sorted(cluster.shard_map.nodes.items())
-        ]  # fmt: skip
+        ]
         moves = [
             {"move": move.id, "source": move.source, "target": move.target, "slots": len(move.slots)}
             for move in cluster.moves.values()
@@ -134,7 +134,7 @@ class ClusterAdministration:
         changing = [
             group for group, placed in cluster.placements.items()
             if any(one.role == ReplicaRole.LEAVING for one in placed)
-        ]  # fmt: skip
+        ]
         return Outcome({
             "level": cluster.level, "paused": bool(cluster.settings.get(Setting.PAUSED)), "nodes": nodes,
             "nodes_left": max(0, cluster.next_node - 1 - len(nodes)),
@@ -144,7 +144,7 @@ class ClusterAdministration:
             "evening_out_slots": cluster.settings.get(Setting.SLOTS) == EVEN,
             "emptied_groups": [int(group) for group in emptied_groups(cluster)],
             "spare_after_s": spare_after_s(cluster),
-        })  # fmt: skip
+        })
 
     def _plan(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[whether slots are evened out]``: lists the steps until the cluster is balanced."""
@@ -212,7 +212,7 @@ class ClusterAdministration:
         staying = [
             member.node for member in cluster.members.values()
             if member.state == NodeState.ACTIVE and member.node != leaving.node
-        ]  # fmt: skip
+        ]
         if not staying:
             raise Refusal(f"{name} is the only node that keeps data: add another one first")
         connected = [node for node in staying if node == self._node or node in up]
@@ -265,7 +265,7 @@ class ClusterAdministration:
         value = {
             "node": old.node, "name": name, "state": NODE_STATES[state],
             "without_quorum": self._without_quorum(cluster, old),
-        }  # fmt: skip
+        }
         return Outcome(value, records)
 
     def _spare_after(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
@@ -308,7 +308,7 @@ class ClusterAdministration:
             row: dict[str, Any] = {
                 "namespace": namespace, "keys": used.get(Kind.KEYS), "quota": limits.get(Kind.KEYS),
                 "reached": namespace in over,
-            }  # fmt: skip
+            }
             for kind in KINDS[1:]:
                 row |= {kind: used.get(kind), f"{kind}_quota": limits.get(kind)}
             found.append(row)
@@ -343,7 +343,7 @@ class ClusterAdministration:
         target, *named = arguments
         # Whoever repeats an interrupted command may name groups that are gone by now.
         groups = [group for group in named if not SYSTEM_GROUP < group < cluster.next_group
-                  or group in cluster.placements]  # fmt: skip
+                  or group in cluster.placements]
         for group in groups if target < 0 else [target, *groups]:
             _check_group(cluster, group)
         if target in groups:

@@ -30,12 +30,12 @@ class GroupAdministration:
     __slots__ = (
         "_answered_later", "_node", "_now_ms", "_out", "_read_backup", "_reply", "_touch", "_values", "_wait",
         "operations",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, touch: Callable[[GroupDriver], None], out: Outbox, read_backup: ReadBackup,
         wait: Callable[[int, Origin], int], reply: Callable[[Origin, Value], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``wait`` lets a request wait for its record, and ``reply`` replies to one, see ``under_way.py``."""
         self._node: Final = node
         self._touch: Final = touch
@@ -47,10 +47,10 @@ class GroupAdministration:
         self._values: Final[dict[str, Callable[[GroupDriver, list[Any]], Value]]] = {
             "group": self._group, "group-transfer": self._transfer, "sessions": self._sessions,
             "session": self._session, "session-holds": self._holds,
-        }  # fmt: skip
+        }
         self._answered_later: Final[dict[str, Callable[[Origin, GroupDriver, list[Any]], None]]] = {
             "session-end": self._end_session, "backup": self._backup,
-        }  # fmt: skip
+        }
         """Operations whose answer needs a log entry or the store."""
         self.operations: Final = frozenset((*self._values, *self._answered_later))
 
@@ -133,7 +133,7 @@ class GroupAdministration:
             "ending": driver.leases.is_expiring(number),
             "holdings": driver.applier.inspection.holdings(number, HOLDINGS_COUNTED_MAX),
             "waiting": driver.applier.inspection.waiting(number),
-        }  # fmt: skip
+        }
 
     def _end_session(self, origin: Origin, driver: GroupDriver, arguments: list[Any]) -> None:
         """``[session id]``: logs that the session's lease must not be renewed any more. False if there is no
@@ -172,4 +172,4 @@ def describe_replica(driver: GroupDriver) -> dict[str, Any]:
         "needs_snapshot": list(status.snapshot_needed), "sessions": inspection.session_count,
         "primitives": names, "more_primitives": more, "overlay_bytes": applier.overlay_bytes,
         "cache_bytes": applier.cache_bytes,
-    }  # fmt: skip
+    }

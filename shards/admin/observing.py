@@ -52,13 +52,13 @@ class Observation:
     __slots__ = (
         "_boot_id", "_clients", "_cluster", "_groups", "_journal", "_process", "_sampled", "_status",
         "of_groups", "of_nodes", "of_this_node",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes, clients: Clients,
         process: Process, status: Callable[[], dict[str, Any]], journal: Callable[[int, int], dict[str, Any]],
         busiest: Callable[[int], tuple[dict[Sampled, int], float]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._boot_id: Final = boot_id
@@ -69,17 +69,17 @@ class Observation:
         self._sampled: Final = busiest
         self.of_this_node: Final[dict[str, Callable[[], dict[str, Any] | list[Any]]]] = {
             "replicas": self._replicas, "report": process.report,
-        }  # fmt: skip
+        }
         """By operation. They are never forwarded."""
         self.of_nodes: Final[dict[str, Callable[[int, list[Any]], dict[str, Any]]]] = {
             "observe": self._observe, "clients": self._describe_clients, "use": self._use,
             "busiest": self._busiest,
-        }  # fmt: skip
+        }
         """By operation. They take the time, and the arguments behind the node's id."""
         self.of_groups: Final[dict[str, Callable[[GroupDriver, list[Any]], dict[str, Any] | list[Any]]]] = {
             "contended": self._contended, "claims": self._claims, "held": self._held,
             "name": self._name, "namespaces": self._namespaces,
-        }  # fmt: skip
+        }
         """By operation. They take the group that this node leads, and the arguments behind its number."""
 
     def _replicas(self) -> list[Any]:
@@ -94,12 +94,12 @@ class Observation:
         waiting = [
             [int(group), count] for group, driver in self._groups.items()
             if driver.leads and (count := driver.applying.waiters.deferred)
-        ]  # fmt: skip
+        ]
         journal = self._journal(now_ms, arguments[1] if arguments[0] == boot else 0)
         return {
             "status": self._status(), "waiting": waiting, "journal": {"boot": boot, **journal},
             **self._process.condition(),
-        }  # fmt: skip
+        }
 
     def _describe_clients(self, now_ms: int, arguments: list[Any]) -> dict[str, Any]:
         """``[session id, …]``: the clients of these sessions that are connected to the node, by session id in
@@ -147,7 +147,7 @@ class Observation:
                     "id": list(primitive), "name": self._name_in(groups[primitive], primitive),
                     "type": names()[type_], "key": _key(key), "calls_s": round(count / span_s, 1),
                 } for (type_, primitive, key), count in counted.most_common(BUSIEST_MAX)
-            ]  # fmt: skip
+            ]
 
         return {
             "primitives": listed(primitives), "keys": listed(keys),
@@ -155,7 +155,7 @@ class Observation:
                 {"session": session.hex(), "calls_s": round(count / span_s, 1)}
                 for session, count in sessions.most_common(BUSIEST_MAX)
             ],
-        }  # fmt: skip
+        }
 
     def _name_in(self, groups: Iterable[GroupId], primitive: PrimitiveId) -> list[str] | None:
         """Namespace and name, if one of these groups has the name and a replica here."""
@@ -186,7 +186,7 @@ class Observation:
             "slot": slot, "id": list(primitive), "partition": partition,
             "type": names().get(inspection.type_of(target), ""), "name": self._name_of(driver, primitive),
             "claims": self._listed(driver, target),
-        }  # fmt: skip
+        }
 
     def _claims(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
         """``[slot, slot of the primitive's id, its revision, partition]``: who holds and awaits what in that
@@ -202,7 +202,7 @@ class Observation:
                 "number": claim.number,
             }
             for session, claim in driver.applier.inspection.claims(target, CLAIMS_MAX)
-        ]  # fmt: skip
+        ]
 
     def _name(self, driver: GroupDriver, arguments: list[Any]) -> list[Any]:
         """``[slot, revision]``: namespace and name of the primitive, if its name is in the group;

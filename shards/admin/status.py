@@ -22,7 +22,7 @@ ADDRESSES_SHOWN_MAX: Final = 20
 ROLES: Final = {
     Role.FOLLOWER: "follower", Role.PRE_CANDIDATE: "pre-candidate", Role.CANDIDATE: "candidate",
     Role.LEADER: "leader",
-}  # fmt: skip
+}
 GROUPS_SHOWN_MAX: Final = 4096
 """An answer has room for so many groups. The others are counted."""
 ALARMS_SHOWN_MAX: Final = 256
@@ -34,14 +34,14 @@ class Status:
     __slots__ = (
         "_callers", "_cluster", "_connected", "_differing", "_figures", "_groups", "_is_ready", "_levels",
         "_node", "_snapshots",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
         up: Mapping[NodeId, bytes], levels: Mapping[NodeId, Levels], callers: Mapping[int, Caller],
         figures: Callable[[], dict[str, Any]], snapshots: Callable[[GroupId], list[dict[str, Any]]],
         differing: Callable[[], list[dict[str, Any]]], is_ready: Callable[[], bool],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``figures`` returns what the node has counted since its start, by the names in the status.
         ``snapshots`` describes a group's transfers, and ``differing`` the groups whose replicas differ."""
         self._node: Final = node
@@ -86,7 +86,7 @@ class Status:
             "node": info.id, "name": info.name, "client": info.client_address, "peer": info.peer_address,
             "connected": is_here or info.id in self._connected,
             "level": None if levels is None else levels.highest,
-        }  # fmt: skip
+        }
 
     def _describe_group(self, driver: GroupDriver, slots: int) -> dict[str, Any]:
         status = driver.replica.status()

@@ -52,7 +52,7 @@ class Waiting:
     def __init__(
         self, origin: Origin, deadline_ms: int, value: bytes, changes: int,
         asked: tuple[GroupId, str, list[Any]] | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.origin: Final = origin
         """Where the reply goes."""
         self.deadline_ms: Final = deadline_ms
@@ -71,13 +71,13 @@ class UnderWay:
 
     __slots__ = (
         "_alarm", "_audited", "_next", "_node", "_own", "_send_to_client", "_send_to_peer", "_waiting",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, boot_id: bytes, send_to_client: Callable[[int, bytes], None],
         send_to_peer: SendToPeer, alarm: Callable[[str], object],
         audited: Callable[[int, int, int, str], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``audited`` gets connection, request, code and text of each reply to a client of this node."""
         self._node: Final = node
         self._send_to_client: Final = send_to_client
@@ -101,7 +101,7 @@ class UnderWay:
     def wait(
         self, now_ms: int, origin: Origin, value: bytes = b"", *, changes: int = 1,
         asked: tuple[GroupId, str, list[Any]] | None = None,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Lets a request wait, see :class:`Waiting`. Returns its number here. Raises :class:`Refused`."""
         if len(self._waiting) >= UNDER_WAY_MAX:
             raise Refused(Code.OVERLOADED, "too many administrative requests are under way")

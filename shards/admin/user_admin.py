@@ -65,7 +65,7 @@ class AccessAdministration:
             "access": self._list, "access-switch": self._switch, "user-set": self._set_user,
             "user-remove": self._remove_user, "role-set": self._set_role, "role-remove": self._remove_role,
             "token-add": self._add_token, "token-revoke": self._revoke,
-        }  # fmt: skip
+        }
 
     def run(self, cluster: ClusterState, operation: str, arguments: list[Any]) -> Outcome:
         """Checks a request. Raises :class:`~quorate.shards.admin.outcome.Refusal`."""
@@ -100,7 +100,7 @@ class AccessAdministration:
                 }
                 for token in sorted(access.tokens.values(), key=lambda token: (token.user, token.created_s))
             ],
-        })  # fmt: skip
+        })
 
     def _switch(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[whether it is on]``: switches access control on, if the one who asks stays an administrator, or
@@ -249,7 +249,7 @@ def _told(role: str, grant: Grant) -> dict[str, Any]:
         "role": role, "right": RIGHTS.get(grant.right, "none"), "namespace": grant.namespace,
         "type": NAMES.get(grant.type) if grant.type else None,
         "name": None if grant.is_prefix else grant.name, "prefix": grant.name if grant.is_prefix else None,
-    }  # fmt: skip
+    }
 
 
 def _check_role(role: str) -> None:

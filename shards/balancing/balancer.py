@@ -39,13 +39,13 @@ class Balancer:
         "_asked", "_away", "_busy_until_ms", "_cluster", "_connected", "_groups", "_load", "_next_ms",
         "_node", "_note", "_reporter", "_rests", "_send", "_send_request", "_settings", "_slots",
         "_slots_version", "_unfinished", "_version", "_voters",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
         up: Mapping[NodeId, bytes], send: SendToPeer, note: Callable[[str], object], settings: EngineSettings,
         send_request: SendRequest, unfinished: Callable[[], list[GroupId]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``note`` takes a line for the node's log. ``unfinished`` returns the groups led here that do not
         have the members that they should have."""
         self._node: Final = node

@@ -24,7 +24,7 @@ LOAD_SHARE: Final = 0.25
 def even_out_leaderships(
     state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse],
     load: Mapping[GroupId, int], changes_max: int,
-) -> list[Change]:  # fmt: skip
+) -> list[Change]:
     """New placements of some of ``groups``, whose replicas all stay. Updates the counts of ``nodes``."""
     active = [use for use in nodes.values() if use.state == NodeState.ACTIVE and use.is_up]
     if len(active) < 2:

@@ -17,7 +17,7 @@ class NodeUse:
     """One node, with what the state and the present plan give it."""
 
     __slots__ = ("id", "incoming", "is_up", "leaderships", "leaving", "load", "name", "replicas", "state",
-                 "takes_over", "zone")  # fmt: skip
+                 "takes_over", "zone")
 
     def __init__(
         self, node: NodeId, name: str, state: int, takes_over: NodeId, zone: str, is_up: bool

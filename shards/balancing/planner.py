@@ -61,7 +61,7 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
     spares = [
         member for member in state.members.values()
         if member.state == NodeState.SPARE and member.node not in seen.away_s
-    ]  # fmt: skip
+    ]
     used = {one.node for placed in state.placements.values() for one in placed}
     with_groups = {
         one.node for group, placed in state.placements.items() if group != SYSTEM_GROUP for one in placed
@@ -117,7 +117,7 @@ class _Planner:
     __slots__ = (
         "_active", "_better", "_candidates", "_central", "_changed", "_limits", "_lost", "_nodes", "_repairs",
         "_seen", "_settled", "_state", "_steps", "_stuck", "_wanted",
-    )  # fmt: skip
+    )
 
     def __init__(self, state: ClusterState, seen: Observations, limits: Limits) -> None:
         self._state: Final = state
@@ -342,7 +342,7 @@ class _Planner:
         elif (
             self._nodes[old.node].state != NodeState.LOST
             or len(good) >= min(self._wanted, self._active + self._lost)
-        ):  # fmt: skip
+        ):
             self._remove(group, placed, old, "can do without")
 
     def _staying(self, one: PlacedReplica) -> tuple[int, int]:

@@ -88,4 +88,4 @@ def carried_out(state: ClusterState, steps: Iterable[Step]) -> ClusterState:
     return state._replace(
         shard_map=shard_map, members=members, placements=placements, next_replica=next_replica,
         next_move=next_move, moves={}, settings=settings,
-    )  # fmt: skip
+    )

@@ -30,7 +30,7 @@ class Caches:
     def __init__(
         self, budget: CacheBudget, log_bytes_max: int, groups: Groups,
         write: Callable[[int, list[GroupId]], bool],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``write`` writes the state of groups at once, and returns whether the store has taken it."""
         self._budget: Final = budget
         self._log_bytes_max: Final = log_bytes_max

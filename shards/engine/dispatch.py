@@ -65,7 +65,7 @@ class Dispatch:
         "_access", "_administer", "_ask_hashes", "_audit", "_cluster", "_describe", "_encoded_map",
         "_forwarding", "_groups", "_node", "_out", "_partitions", "_routing", "_sections", "_sent_map",
         "_sessions", "_status_requests", "_take_watch",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, out: Outbox,
@@ -74,7 +74,7 @@ class Dispatch:
         watch: Callable[[int, int, bytes], None], describe: Callable[[], dict[str, Any]],
         ask_hashes: Callable[[int, int, int], None],
         sections: Mapping[int, Callable[[int, NodeId, bytes], None]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``administer`` and ``watch`` take the frames for administration and watches, and ``sections`` those
         sections that other parts of the node handle, by kind. ``describe`` returns the node's status, and
         ``ask_hashes`` begins to collect the hashes for one."""
@@ -167,7 +167,7 @@ class Dispatch:
                 if not (
                     is_free or guard.permits(record)
                     or self._access.request(guard, origin, GroupId(group), record)
-                ):  # fmt: skip
+                ):
                     continue
                 driver = groups.get(GroupId(group))
                 if driver is None or not driver.leads or not has_formed:
@@ -339,7 +339,7 @@ def _decode_keepalive(envelope: list[Any]) -> tuple[int, bytes, list[list[Any]]]
                 type(items) is list and len(items) in (2, 4) and all(map(_is_number, items))
                 for items in asked
             )
-        ):  # fmt: skip
+        ):
             return number, session_id, asked
     raise malformed(FrameKind.KEEPALIVE, envelope)
 
@@ -357,6 +357,6 @@ def _decode_keepalive_reply(payload: bytes) -> tuple[int, bytes]:
     frame = payload[8:]
     if len(frame) < HEADER_BYTES or HEADER.unpack_from(frame) != (
         len(frame) - HEADER_BYTES, FrameKind.KEEPALIVE_REPLY, 0, 0,
-    ):  # fmt: skip
+    ):
         raise ProtocolError("a malformed KEEPALIVE_REPLY section")
     return int.from_bytes(payload[:8], "big", signed=True), frame

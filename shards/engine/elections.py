@@ -47,11 +47,11 @@ class Elections:
         "_settings",
         "_ticks",
         "_turns",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, groups: Groups, settings: EngineSettings, present: set[NodeId],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``present``: this node and the peers that are up, as they come and go."""
         self._node: Final = node
         self._groups: Final = groups

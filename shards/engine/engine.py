@@ -88,7 +88,7 @@ class Engine:
         settings: EngineSettings, process: Process | None = None, audit: Audit | None = None,
         state_changed: Callable[[ClusterState], object] | None = None,
         level_raised: Callable[[int], object] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``audit`` records changes by administrators, and refusals. ``state_changed`` is called with each
         new state of the cluster, and ``level_raised`` with each new level, before anything that depends on it
         is written to the store."""
@@ -132,7 +132,7 @@ class Engine:
         self._replicas: Final = Replicas(
             self.placement, groups, boot_id, settings, store, self.writer, clock, random, self._timer_turns,
             self._group_levels, self._opened, self._closed,
-        )  # fmt: skip
+        )
         self.snapshots: Final = Snapshots(here, boot_id, up, out, settings, store, self.writer, self._reopen)
         self._flushes: Final = Flushes(
             node, groups, up, self.snapshots.awaited, settings, self.writer, now_ms
@@ -150,7 +150,7 @@ class Engine:
         self._peers: Final = PeerChanges(
             here, up, self.forwarding, self._presence, self._elections, self._greetings.add, out.answer,
             self.journal.add,
-        )  # fmt: skip
+        )
 
         # What leaders do in the background.
         self._registration: Final = Registration(node, known, groups, settings, random, send)
@@ -173,7 +173,7 @@ class Engine:
         self._state_hashes: Final = StateHashes(
             node, known, groups, boot_id, up, out.peer, settings, send, self.replica_comparisons,
             self._answer_status,
-        )  # fmt: skip
+        )
 
         # Clients and operators.
         self.watches: Final = NodeWatches(
@@ -182,7 +182,7 @@ class Engine:
         status: Final = Status(
             node, known, groups, up, levels, self._clients.callers, self._figures, self.snapshots.describe,
             self.replica_comparisons.differing, self._is_ready,
-        )  # fmt: skip
+        )
         self._access: Final = AccessControl(
             node, known, groups, up, out, self.forwarding.withdraw, self.routing.route, send, audit, self._ask
         )
@@ -202,7 +202,7 @@ class Engine:
                 known, groups, boot_id, self._clients, process, status.describe,
                 self.journal.describe, self.counts.busiest.lately,
             ),
-        )  # fmt: skip
+        )
         self._dispatch: Final = Dispatch(
             node, known, here, self.forwarding, out, self._clients.sessions, partitions,
             self.routing, self._access, audit, self._admin.frame, self.watches.frame, status.describe,
@@ -212,11 +212,11 @@ class Engine:
                 SectionKind.REPORT_ASK: self._balancer.asked, SectionKind.REPORT: self._balancer.reported,
                 SectionKind.HASH: self._state_hashes.on_section,
             },
-        )  # fmt: skip
+        )
         self._sections: Final = PeerSections(
             here, self.disk, self._presence.lives, self.snapshots.on_part, self.snapshots.on_reply,
             self._dispatch.section,
-        )  # fmt: skip
+        )
 
         self._proposals: Final[dict[int, Callable[[int, bytes], object]]] = {}
         """What takes the answer to each record of :meth:`propose`."""
@@ -229,13 +229,13 @@ class Engine:
             NodePart.WATCHES: self.watches.answered, NodePart.MOVES: self.moves.answered,
             NodePart.PROPOSALS: self._on_proposed, NodePart.COMPARISONS: self._digests.answered,
             NodePart.ACCESS: self._access.answered, NodePart.LEVELS: self._level_checks.answered,
-        }  # fmt: skip
+        }
         """What takes the answers to the requests of each part of this node."""
         self._handlers: Final[dict[str, Callable[..., None]]] = {
             "sections": self._on_sections, "frame": self._dispatch.frame, "synced": self._on_synced,
             "propose": self._on_propose, "up": self._on_up, "down": self._peers.down,
             "opened": self._on_opened, "closed": self._on_closed,
-        }  # fmt: skip
+        }
 
     # --- Replicas -----------------------------------------------------------------------------------
 
@@ -294,7 +294,7 @@ class Engine:
             "usage": self._usage(len(self.groups)), "counts": self.counts.summary(),
             "syncs": self.writer.syncs,
             "snapshots": {"sent": self.snapshots.sent, "installed": self.snapshots.installed},
-        }  # fmt: skip
+        }
 
     def _reopen(self, stored: StoredReplica, former: GroupDriver) -> GroupDriver:
         """Reopens a replica whose state a snapshot has replaced, from what is stored now."""

@@ -34,12 +34,12 @@ class Flushes:
     __slots__ = (
         "_awaited", "_bytes_max", "_connected", "_cut_at_ms", "_due", "_groups", "_interval_ms", "_log_times",
         "_settings", "_uncut", "_writer",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, groups: dict[GroupId, GroupDriver], up: Mapping[NodeId, bytes],
         awaited: Callable[[], Set[GroupId]], settings: EngineSettings, writer: StoreWriter, now_ms: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``awaited`` returns the groups that a snapshot waits for."""
         self._groups: Final = groups
         self._connected: Final = up
@@ -124,7 +124,7 @@ class Flushes:
             if (
                 (applying.must_flush or applying.overlay_bytes > self._bytes_max)
                 and group in self._due and group not in awaited
-            ):  # fmt: skip
+            ):
                 chosen.append(group)
         if self.due_ms > now_ms:
             return chosen

@@ -27,11 +27,11 @@ class KnownPartitions:
 
     __slots__ = (
         "_cluster", "_disk", "_followed", "_groups", "_members", "_node", "_quotas", "_settings", "_table",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: dict[GroupId, GroupDriver], disk: Disk,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups

@@ -52,13 +52,13 @@ class PeerChanges:
     __slots__ = (
         "_answer", "_connected", "_elections", "_forwarded", "_greet_later", "_groups", "_journal",
         "_presence",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, groups: Groups, up: Mapping[NodeId, bytes], forwarded: Forwarded, presence: Presence,
         elections: Leaderless, greet: Callable[[GroupId, NodeId], None],
         answer: Callable[[Origin, bytes], None], journal: Callable[..., None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``greet`` lets a group at rest greet a node, and ``journal`` notes an event."""
         self._groups: Final = groups
         self._connected: Final = up

@@ -24,7 +24,7 @@ class PeerSections:
         take_part: Callable[[int, NodeId, GroupDriver, Message, bytes], None],
         take_reply: Callable[[int, NodeId, Reply], None],
         others: Callable[[int, NodeId, int, bytes], object],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``lives`` takes a node's sign of life, ``take_part`` a part of a snapshot, ``take_reply`` the reply
         to one, and ``others`` the sections that are about neither consensus nor snapshots."""
         self._groups: Final = groups

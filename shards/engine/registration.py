@@ -32,12 +32,12 @@ class Registration:
     __slots__ = (
         "_cluster", "_founding", "_founding_ticks", "_groups", "_labels", "_node", "_own", "_random",
         "_send_request", "_settings", "_ticks",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
         settings: EngineSettings, random: RandomSource, send_request: SendRequest,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
@@ -99,7 +99,7 @@ class Registration:
         return found_record(
             cluster_id, salt, founding.groups, founding.replicas, list(founding.nodes),
             together=founding.together, level=max(founding.level, LEVEL_MIN),
-        )  # fmt: skip
+        )
 
     def _tell(self) -> None:
         """Proposes this node's addresses and labels, if group 0 has others."""

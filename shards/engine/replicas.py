@@ -40,14 +40,14 @@ class Replicas:
         "_boot_id", "_clock", "_closed", "_destroying", "_groups", "_levels", "_missing", "_opened",
         "_placement", "_random", "_settings", "_store", "_timer_turns", "_tombstones", "_writer", "_younger",
         "budget",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, placement: Placement, groups: dict[GroupId, GroupDriver], boot_id: bytes,
         settings: EngineSettings, store: Store, writer: StoreWriter, clock: Clock, random: RandomSource,
         timer_turns: TimerTurns, levels: Levels, opened: Callable[[GroupDriver, StoredReplica], None],
         closed: Callable[[GroupDriver], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``opened`` is called with each driver after it is in ``groups``, and with what it was opened from;
         ``closed`` after it was removed there because its replica is destroyed."""
         self._groups: Final = groups
@@ -105,12 +105,12 @@ class Replicas:
         replica = Replica(
             stored.identity.replica, stored.membership, hard_state, self._store.log(group), stored.applied,
             self._settings.raft, self._random, unsynced=former is not None,
-        )  # fmt: skip
+        )
         nodes = self._placement.nodes_of(group)
         driver = GroupDriver(
             self._placement.node, stored, replica, None, self._store, nodes, former, self._timer_turns, self,
             self._levels,
-        )  # fmt: skip
+        )
         if former is None:
             driver.reads.follower.number_from(int.from_bytes(self._boot_id[:8], "big"))
         if stored.membership.incoming == (stored.identity.replica,):

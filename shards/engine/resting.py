@@ -48,7 +48,7 @@ class Resting:
         resting = [
             driver for driver in self._groups.awake.values()
             if driver.may_rest(self._present) and driver.is_idle(now_ms)
-        ]  # fmt: skip
+        ]
         for driver in resting:
             del self._groups.awake[driver.group]
             driver.rest(now_ms)

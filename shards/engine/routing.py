@@ -32,7 +32,7 @@ class Routing:
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Groups, forwarding: Forwarding, out: Outbox,
         partitions: KnownPartitions,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups

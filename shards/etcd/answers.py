@@ -26,7 +26,7 @@ SLICE_BYTES: Final = 2 << 20
 _SORTED_BY: Final = {
     1: attrgetter("version"), 2: attrgetter("create_revision"), 3: attrgetter("mod_revision"),
     4: attrgetter("value"),
-}  # fmt: skip
+}
 # The tags of fields, which hold bytes or a number.
 _FIRST: Final = b"\x0a"
 _SECOND: Final = b"\x12"

@@ -59,7 +59,7 @@ class Cluster:
             yield {
                 "ID": int(number), "name": info.name, "peerURLs": [f"{self._scheme}://{info.peer_address}"],
                 "clientURLs": [f"{self._scheme}://{address}"] if address else [],
-            }  # fmt: skip
+            }
 
     # --- Maintenance ----------------------------------------------------------------------------------
 
@@ -79,7 +79,7 @@ class Cluster:
             "raftIndex": 0 if driver is None else max(applied, int(driver.replica.commit)),
             "raftAppliedIndex": applied, "raftTerm": 1 if driver is None else int(driver.replica.term),
             "errors": [*([] if leader else [NO_LEADER]), *map(str, self._alarms.known())],
-        }  # fmt: skip
+        }
 
     async def defragment(self, space: KeySpace, request: Message) -> Fields:
         """``Defragment``: there is nothing to do, since the store does it all the time."""

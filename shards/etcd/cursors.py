@@ -114,7 +114,7 @@ class Cursor:
         asked = removed._replace(
             key=max(removed.key, min(follower.start for follower in concerned)[: len(BEHIND_ALL)]),
             range_end=end[: len(BEHIND_ALL)], flags=EtcdFlag.UNCOUNTED | flags,
-        )  # fmt: skip
+        )
         try:
             found = await space.range(asked, is_kept=True)
         except Failure as failure:

@@ -104,7 +104,7 @@ def entries_of(page: bytes, at: int) -> list[bytes]:
         value_at = key_at + size + 4
         at = value_at + U32.unpack_from(page, value_at - 4)[0]
         entry = [b"\x0a", varint(size), page[key_at : value_at - 4], b"\x10", varint(create), b"\x18",
-                 varint(mod), b"\x20", varint(version)]  # fmt: skip
+                 varint(mod), b"\x20", varint(version)]
         if at > value_at:
             entry += (b"\x2a", varint(at - value_at), page[value_at:at])
         if lease:
@@ -144,13 +144,13 @@ class DirectCalls:
 
     __slots__ = (
         "_begin", "_core", "_driver", "_end", "_explain", "_leave", "_ref", "_soon", "_under_way", "begun",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, driver: ClientDriver, ref: Reference, head: tuple[bytes, bytes], soon: Soon,
         explain: Callable[[Any], Failure],
         leave: Callable[[Link, Call, bytes, bool], object],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``driver`` is that of the caller's client, and ``ref`` the key space. ``head``: what a
         ``ResponseHeader`` has before and behind the revision. ``soon`` is ``Waker.soon``. ``explain`` tells
         what an error is to a client of etcd, and ``leave`` leaves a call to a task."""

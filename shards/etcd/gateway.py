@@ -109,7 +109,7 @@ class Gateway:
         self, node: MeasuredNode, address: str, namespace: str, connect: Callable[[Caller], ByteLink],
         authenticator: Authenticator, random: Random, poller: Poller, credentials: Credentials | None,
         soon: Soon, audit: Audit, limits: ClientLimits, settings: EtcdSettings,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``connect`` opens a connection to the node inside this process, for a caller. The node has
         ``address`` for its own clients. ``soon`` is that of the node's ``Waker``."""
         self._node: Final = node
@@ -148,7 +148,7 @@ class Gateway:
         self._probes: Final = Probes(
             int(node.engine.node), self._view, self._cluster, self._alarms, self._leaders, self._ready,
             lambda: self.watches,
-        )  # fmt: skip
+        )
         refusals: dict[bytes, Unary] = {one.path: partial(_refuse, one) for one in UNSERVED}
         self.port: Final = Port(
             {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()},
@@ -156,7 +156,7 @@ class Gateway:
             {PUT: self._direct(DirectCalls.put), RANGE: self._direct(DirectCalls.range)},
             http=self._probes.page, credentials=credentials, poller=poller, connections_max=limits.all,
             per_address_max=limits.per_address, per_user_max=limits.per_user,
-        )  # fmt: skip
+        )
 
     async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
         """Serves until cancelled. Closes ``listeners``."""
@@ -423,7 +423,7 @@ class Gateway:
             ("v3electionpb.Election/Proclaim", _of_queues("proclaim")),
             ("v3electionpb.Election/Leader", _of_queues("leader")),
             ("v3electionpb.Election/Resign", _of_queues("resign")),
-        ):  # fmt: skip
+        ):
             name = path.rpartition("/")[2]
             found[f"/{path}".encode()] = self._served(name, name, method, waits=name in ("Lock", "Campaign"))
         found[b"/etcdserverpb.Cluster/MemberList"] = self._members

@@ -78,7 +78,7 @@ _STATUSES: Final = {
     Status.CANCELLED: 408, Status.INVALID_ARGUMENT: 400, Status.DEADLINE_EXCEEDED: 504, Status.NOT_FOUND: 404,
     Status.PERMISSION_DENIED: 403, Status.RESOURCE_EXHAUSTED: 429, Status.FAILED_PRECONDITION: 400,
     Status.OUT_OF_RANGE: 400, Status.UNIMPLEMENTED: 501, Status.UNAVAILABLE: 503, Status.UNAUTHENTICATED: 401,
-}  # fmt: skip
+}
 """HTTP's status for each of gRPC's. For others it is 500."""
 _BATCH_BYTES: Final = 32 * 1024
 """A stream writes so much before it waits for its client."""
@@ -225,7 +225,7 @@ def _fail(request: PlainRequest, failure: Failure) -> None:
     told = {
         "grpc_code": failure.code, "http_code": status, "message": failure.text,
         "http_status": HTTPStatus(status).phrase,
-    }  # fmt: skip
+    }
     request.tell([_json({"error": told})], status)
 
 

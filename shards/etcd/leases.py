@@ -68,7 +68,7 @@ async def time_to_live(space: KeySpace, request: Message) -> Fields:
     granted_s, left_s = (int.from_bytes(answer.result[at : at + 8], "big", signed=True) for at in (0, 8))
     found: Fields = {
         "header": space.header(state.revision), "ID": lease, "TTL": left_s, "grantedTTL": granted_s,
-    }  # fmt: skip
+    }
     if request.keys:
         found["keys"] = await read_lease_keys(space.query, lease)
     return found

@@ -78,12 +78,12 @@ class Link:
     __slots__ = (
         "_direct", "_http", "_is_sending", "_peer", "_plain", "_tasks", "connection", "is_draining",
         "is_leaving", "is_paused", "room", "seen_s", "sent_bytes", "wire",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, wire: ByteLink, caller: Caller, number: int, direct: Mapping[bytes, Direct], http: Http | None,
         tasks: Tasks,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``direct`` has the methods that need no task."""
         self.wire: Final = wire
         self.connection: Final = Connection()

@@ -121,7 +121,7 @@ ENUMERATIONS: Final = {
 _SCALARS: Final = {
     "int": "TYPE_INT64", "uint": "TYPE_UINT64", "uint32": "TYPE_UINT32", "bool": "TYPE_BOOL",
     "bytes": "TYPE_BYTES", "text": "TYPE_STRING",
-}  # fmt: skip
+}
 _ENCODED: Final = ("ResponseHeader", "KeyValue", "Event", "LeaseStatus")
 """Messages that :func:`encode` takes as bytes: each is encoded once, for many answers."""
 

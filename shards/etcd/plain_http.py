@@ -150,7 +150,7 @@ class PlainHttp:
         headers = [
             (b":method", b"POST" if is_socket else request.method), (b":scheme", b"http"),
             (b":path", request.target),
-        ]  # fmt: skip
+        ]
         if is_socket:
             headers.append((b"authorization", token_of(given)))
         for name, value in given.items():

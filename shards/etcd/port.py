@@ -76,7 +76,7 @@ class Port:
         credentials: Credentials | None = None, connections_max: int = CONNECTIONS_MAX,
         per_address_max: int | None = None, per_user_max: int | None = None, transfer: Transfer = SYSTEM,
         poller: Poller | None = None, unread_s: float = UNREAD_S,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """The methods are named by their paths, such as ``b"/etcdserverpb.KV/Put"``. With ``credentials``,
         clients need TLS; they should offer the protocol ``h2``. ``per_address_max`` and ``per_user_max``
         limit the connections from an address, and those with a user's certificate. ``transfer`` reads and
@@ -133,7 +133,7 @@ class Port:
     async def run(
         self, listeners: Sequence[trio.abc.Listener[Any]], *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Serves until cancelled. Closes ``listeners``."""
         plain_poller = self._poller if self._credentials is None else None
         async with trio.open_nursery() as nursery:
@@ -348,7 +348,7 @@ class Port:
             transfer = await accept_secured(
                 stream, self._transfer, credentials, GREETING_S, refused=encode_refusal, accepts_tokens=True,
                 is_for_etcd=True,
-            )  # fmt: skip
+            )
         except BaseException as error:
             self._addresses.release(address)
             if not isinstance(error, OSError):
@@ -376,7 +376,7 @@ class Port:
     def _serve(
         self, stream: Any, transfer: Transfer, caller: Caller, address: str, user: str,
         session: TlsSession | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         wire = SocketLink(
             stream, transfer, poller=self._poller, start=lambda run: self._start(run, end=wire.close)
         )

@@ -39,7 +39,7 @@ class Probes:
     def __init__(
         self, node: int, view: LocalView, cluster: Cluster, alarms: Alarms, leaders: Leaders,
         ready: trio.Event, watches: Callable[[], int],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``ready`` is set when the port serves the key space. ``watches`` counts the open ones."""
         self._node: Final = node
         self._view: Final = view
@@ -89,7 +89,7 @@ class Probes:
         return {
             "data_corruption": "alarm activated: CORRUPT" if is_corrupt else "", "serializable_read": unready,
             "linearizable_read": unready if self._view.leader() else NO_LEADER, "non_learner": "",
-        }  # fmt: skip
+        }
 
     def _metrics(self) -> str:
         leader, size = self._view.leader(), self._cluster.stored_bytes()

@@ -39,7 +39,7 @@ class Source:
     def __init__(
         self, view: LocalView, address: str, namespace: str, connect: Callable[[], ByteLink],
         credentials: Credentials | None, authenticator: Authenticator, soon: Soon,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``connect`` opens a connection to this node, which has ``address``, with the node's own rights."""
         self._view: Final = view
         self._address: Final = address

@@ -157,7 +157,7 @@ class KeySpace:
     async def scan(
         self, asked: EtcdRange, take: Callable[[tuple[EtcdEntry, ...]], object], *, is_local: bool = False,
         is_kept: bool = False,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Passes the entries of a range to ``take``, page by page, and keeps none. It is like :meth:`range`,
         but does not begin again."""
         uncounted = asked._replace(flags=asked.flags | EtcdFlag.UNCOUNTED)

@@ -29,7 +29,7 @@ _FILTERS: Final = ("min_mod_revision", "max_mod_revision", "min_create_revision"
 _COMPARED: Final = {
     EtcdTarget.VERSION: "version", EtcdTarget.CREATE: "create_revision", EtcdTarget.MOD: "mod_revision",
     EtcdTarget.LEASE: "lease",
-}  # fmt: skip
+}
 
 
 def encode_entry(entry: EtcdEntry) -> bytes:
@@ -106,7 +106,7 @@ def range_of(request: Message) -> EtcdRange:
         request.key, request.range_end, _number(request.revision), limit, flags,
         _number(request.min_mod_revision), _number(request.max_mod_revision),
         _number(request.min_create_revision), _number(request.max_create_revision),
-    )  # fmt: skip
+    )
 
 
 def _is_named(enumeration: str, number: int) -> bool:
@@ -153,14 +153,14 @@ def transaction_of(request: Message) -> EtcdTransaction:
     return EtcdTransaction(
         tuple(map(check_of, request.compare)), tuple(map(_step_of, request.success)),
         tuple(map(_step_of, request.failure)),
-    )  # fmt: skip
+    )
 
 
 def _step_of(operation: Message) -> Any:
     for name, make in (
         ("request_put", put_of), ("request_range", range_of), ("request_delete_range", delete_of),
         ("request_txn", transaction_of),
-    ):  # fmt: skip
+    ):
         if operation.HasField(name):
             return make(getattr(operation, name))
     raise refusal(Refusal.KEY_NOT_FOUND)  # As etcd says about an operation that is none.

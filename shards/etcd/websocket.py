@@ -34,7 +34,7 @@ def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
     answer = [
         (b"Upgrade", b"websocket"), (b"Connection", b"Upgrade"),
         (b"Sec-WebSocket-Accept", generate_accept_token(key)),
-    ]  # fmt: skip
+    ]
     if headers.get(_PROTOCOL, b"").startswith(_BEARER):
         answer.append((b"Sec-WebSocket-Protocol", _BEARER))
     return answer

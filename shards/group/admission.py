@@ -57,12 +57,12 @@ class PartitionTable:
     __slots__ = (
         "_counts", "_last", "_last_count", "_look_up", "ask", "exists", "full", "full_namespaces",
         "is_severe", "level", "machines", "over", "salt", "would_wait",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, look_up: Callable[[PrimitiveId], int], exists: Callable[[int, str, str], bool] | None = None,
         would_wait: Callable[[Command], bool] | None = None, ask: Callable[[Query], bytes] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``look_up`` tells how many partitions a primitive has that is not remembered here. ``exists`` tells
         whether the namespace has a primitive of that name, whose slot comes first. ``would_wait`` tells
         whether a command whose reply may be deferred would have to wait. ``ask`` answers a query from the
@@ -254,7 +254,7 @@ def _grows(request: Command, operation: Operation, table: PartitionTable) -> boo
     answer = table.ask(Query(
         request.slot, request.epoch, request.primitive, request.partition, request.type, operation.replaces,
         Read.LINEARIZABLE, 0, args, b"",
-    ))  # fmt: skip
+    ))
     return answer[0] != Code.OK or max(0, len(answer) - _ENTRY_AT) < len(request.body)
 
 

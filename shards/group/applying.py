@@ -65,12 +65,12 @@ class Applying:
         "_leases", "_levels", "_opener", "_revision", "_store", "_sure_until", "_to_apply", "_wants_flush",
         "applied", "applied_bytes", "asks_level", "changes", "firing", "flushed_bytes", "has_moved",
         "is_unsure", "opened", "waiters",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, stored: StoredReplica, applier: Applier | None, leases: LeaderLeases, store: StoredStates,
         opener: StateOpener | None = None, levels: Levels | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``applier``: None to open it with ``opener`` when it is needed."""
         self._levels: Final = levels or Levels()
         self.is_unsure = False
@@ -131,7 +131,7 @@ class Applying:
         if (
             applier is None or self._opener is None or self._group == SYSTEM_GROUP or self.is_dirty
             or self._to_apply or self._hash_due or self._hash_jobs or self._events or not applier.is_unused
-        ):  # fmt: skip
+        ):
             return
         self._deadline_ms, self._revision = applier.next_deadline_ms, applier.revision
         self.opened = None

@@ -126,7 +126,7 @@ class ExpectedValues:
             part._replace(body=self._stored(as_command(asked, part), part.args, part.body))
             if _expects(part) else part
             for part in _parts_of(asked)
-        ])  # fmt: skip
+        ])
         return body if len(body) == len(asked.body) else asked.body  # A client may encode arguments longer.
 
     def _stored(self, asked: Command | CommandBatch, args: list[Any], body: bytes) -> bytes:
@@ -142,7 +142,7 @@ class ExpectedValues:
         answer = self._applier.query(Query(
             asked.slot, asked.epoch, asked.primitive, asked.partition, asked.type, get, Read.LINEARIZABLE, 0,
             args[:keys], b"",
-        ))  # fmt: skip
+        ))
         if answer[0] != Code.OK or len(answer) != _ENTRY_AT + length:
             return body
         stored, expected = answer[_ENTRY_AT:], body[:length]

@@ -67,7 +67,7 @@ class FollowerReads:
     """The follower reads of one replica, and how fresh its state is known to be."""
 
     __slots__ = ("_new", "_number", "_proofs", "_proven_ms", "_rounds", "_waiting",
-                 "has_left", "has_waiting")  # fmt: skip
+                 "has_left", "has_waiting")
 
     def __init__(self) -> None:
         self._new: list[tuple[Origin, Query]] = []

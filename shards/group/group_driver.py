@@ -66,7 +66,7 @@ class GroupDriver:
         self, node: NodeId, stored: StoredReplica, replica: Replica, applier: Applier | None,
         store: TimedGroups, nodes: dict[ReplicaId, NodeId], former: GroupDriver | None = None,
         turns: TimerTurns | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``applier``: None to open it with ``opener`` when it is needed.
 
         ``former``: the driver whose state a snapshot has replaced; its waiting reads continue here.
@@ -83,7 +83,7 @@ class GroupDriver:
         self.reads: Final[Reads] = Reads(
             self.group, node, replica, self.leadership, self.applying, self.leases,
             FollowerReads() if former is None else former.reads.follower,
-        )  # fmt: skip
+        )
         self.intake: Final = Intake(self.group, node, self.leadership, self.applying, self.reads)
         self.is_halted = False
         """Whether another driver has replaced this one, which then does nothing more."""
@@ -250,7 +250,7 @@ class GroupDriver:
                 self.intake.proposals.enter(
                     replica, self._log_time.now_ms(now_ms), self.applying.waiters, out.counts.round_us,
                     self._levels.of_entries,
-                )  # fmt: skip
+                )
             self.reads.linearizable.begin(replica)
         ready = replica.ready()
         if ready is None:
@@ -422,7 +422,7 @@ class GroupDriver:
             or self.reads.follower.has_waiting or openings.parked or openings.lookups
             or applying.has_deletions or applying.has_comparisons or applying.may_apply or applying.must_flush
             or applying.asks_level or self.leases.is_due(now_ms)
-        )  # fmt: skip
+        )
 
     def may_rest(self, present: Container[NodeId]) -> bool:
         """Whether an idle group needs no ticks until something happens. ``present``: the nodes that are up.

@@ -84,7 +84,7 @@ class HashJob:
     __slots__ = (
         "_bytes_left", "_hash", "_nonce", "_revision", "_rows", "_rows_left", "_walk", "is_paced",
         "slice_bytes", "slice_rows",
-    )  # fmt: skip
+    )
 
     def __init__(self, nonce: bytes, revision: int, snapshot: StateView) -> None:
         asked = decode_nonce(nonce)

@@ -57,7 +57,7 @@ class Intake:
     __slots__ = (
         "_applying", "_group", "_leadership", "_node", "_reads", "has_expected_values", "held", "openings",
         "proposals",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, group: GroupId, node: NodeId, leadership: Leadership, applying: Applying, reads: Reads
@@ -107,7 +107,7 @@ class Intake:
     def _submit_command(
         self, origin: Origin, data: bytes, command: Command | CommandBatch, out: Outbox,
         table: PartitionTable | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         slot = command.slot
         held = self.held.slots
         if slot >= SLOTS or (not self._applier.owns(slot, command.epoch) and slot not in held):

@@ -109,7 +109,7 @@ class LinearizableReads:
         return [
             proof for earlier in [known for known in self._proofs if known <= context]
             for proof in self._proofs.pop(earlier)
-        ]  # fmt: skip
+        ]
 
     def lost(self, context: int) -> list[PendingRead]:
         """Returns the reads of a round that will not be confirmed. Other replicas repeat their questions by

@@ -41,12 +41,12 @@ class Reads:
     __slots__ = (
         "_applying", "_group", "_leadership", "_leases", "_listings", "_node", "_replica", "follower",
         "held", "is_halted", "linearizable", "openings",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, group: GroupId, node: NodeId, replica: Replica, leadership: Leadership, applying: Applying,
         leases: LeaderLeases, follower: FollowerReads,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``node``: the one that this replica is on."""
         self._group: Final = group
         self._node: Final = node

@@ -59,7 +59,7 @@ class Deletions:
     __slots__ = (
         "_cluster", "_deletions", "_groups", "_held", "_next", "_now_ms", "_out", "_send_request",
         "_unsent", "_waiting",
-    )  # fmt: skip
+    )
 
     def __init__(self, cluster: KnownCluster, groups: Groups, out: Outbox, send_request: SendRequest) -> None:
         self._cluster: Final = cluster

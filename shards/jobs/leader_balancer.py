@@ -44,13 +44,13 @@ class LeaderBalancer:
     __slots__ = (
         "_cluster", "_connected", "_disk", "_elsewhere", "_groups", "_leaving", "_next_ms", "_node", "_pass",
         "_sends_snapshot_to", "_settings", "_transfers", "_up",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes],
         sends_snapshot_to: Callable[[NodeId], bool],
         settings: EngineSettings, disk: Disk,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups

@@ -30,7 +30,7 @@ class Comparisons:
     def __init__(
         self, node: NodeId, cluster: KnownCluster, touch: Callable[[GroupDriver], None], out: Outbox,
         send_request: SendRequest,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._touch: Final = touch

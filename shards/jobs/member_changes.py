@@ -32,11 +32,11 @@ class MemberChanges:
 
     __slots__ = (
         "_asked_ms", "_cluster", "_connected", "_groups", "_handed_over_ms", "_send_request", "_unfinished",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes], send_request: SendRequest,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._connected: Final = up
@@ -109,7 +109,7 @@ class MemberChanges:
         return {
             member: node for member, node in driver.leadership.nodes.items()
             if member == replica.id or (node in up and replica.is_up_to_date(member, TRANSFER_LAG_ENTRIES))
-        }  # fmt: skip
+        }
 
     def _hand_over(
         self, now_ms: int, driver: GroupDriver, wanted: Membership, caught_up: dict[ReplicaId, NodeId]

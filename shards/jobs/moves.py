@@ -31,12 +31,12 @@ class Moves:
     __slots__ = (
         "_cluster", "_frozen", "_groups", "_looks", "_now_ms", "_out", "_running", "_send_request", "_sender",
         "ended",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, cluster: KnownCluster, groups: Groups, out: Outbox, settings: EngineSettings,
         send_request: SendRequest,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._out: Final = out

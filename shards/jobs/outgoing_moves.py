@@ -83,7 +83,7 @@ class Phase:
 
 PHASES: Final = (
     "copying", "freezing", "activating", "publishing", "releasing", "refusing", "thawing", "done",
-)  # fmt: skip
+)
 
 
 class OutgoingMove:
@@ -93,12 +93,12 @@ class OutgoingMove:
         "_activates", "_again_ms", "_asked", "_attempts", "_cluster", "_driver", "_epochs", "_export",
         "_flush", "_groups", "_out", "_passed", "_repeats", "_rest_rows", "_sender", "_times", "_tries",
         "_unacknowledged", "attempt", "id", "phase", "slots", "source", "target", "term",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, cluster: KnownCluster, groups: Groups, out: Outbox, driver: GroupDriver, move: SlotMove,
         epochs: dict[int, int], sender: MoveSender,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``epochs``: those of the slots, by the version of group 0's state that lists the move."""
         self.id: Final = move.id
         self.source: Final[GroupId] = move.source
@@ -161,7 +161,7 @@ class OutgoingMove:
         return {
             "id": self.id, "source": self.source, "target": self.target, "slots": len(self.slots),
             "step": PHASES[self.phase], "rows_left": 0 if self._export is None else self._export.left,
-        }  # fmt: skip
+        }
 
     def end(self) -> None:
         """Forgets the copy and all requests, because the move is done, or this node leads no more."""
@@ -388,7 +388,7 @@ class OutgoingMove:
         elif (
             progress.state == MoveState.STAGING and progress.attempt == self.attempt
             and progress.chunks in self._unacknowledged
-        ):  # fmt: skip
+        ):
             self._repeats = True  # That chunk was lost.
             self._activates = False
         elif self.phase == Phase.COPY:

@@ -76,7 +76,7 @@ class Window:
 
     __slots__ = (
         "began_ms", "boots", "digests", "following", "group", "heard_ms", "is_refused", "missing", "number",
-    )  # fmt: skip
+    )
 
     def __init__(self, group: GroupId, number: int, boots: Mapping[NodeId, bytes], now_ms: int) -> None:
         self.group: Final = group
@@ -99,13 +99,13 @@ class ReplicaComparisons:
     __slots__ = (
         "_alarm", "_boot_id", "_cluster", "_compared", "_connected", "_disk", "_groups", "_levels", "_node",
         "_number", "_queue", "_send_request", "_settings", "_turn_ms", "_window", "ended",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes,
         up: Mapping[NodeId, bytes], levels: Mapping[NodeId, Levels], alarm: Callable[[str], object],
         settings: EngineSettings, disk: Disk, send_request: SendRequest,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
@@ -134,7 +134,7 @@ class ReplicaComparisons:
                 "group": group, "nodes": self._names(known.difference.nodes),
                 "differs": self._describe(known.difference),
             } for group, known in sorted(self._compared.items()) if known.difference is not None
-        ]  # fmt: skip
+        ]
 
     # --- Beginning ----------------------------------------------------------------------------------
 

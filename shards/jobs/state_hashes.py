@@ -50,7 +50,7 @@ class HashRequest:
 
     __slots__ = (
         "began_ms", "clients", "has_news", "hashes", "heard_ms", "map_version", "missing", "number", "repeat",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, number: int, clients: dict[int, list[int]], began_ms: int, missing: set[tuple[GroupId, NodeId]]
@@ -78,13 +78,13 @@ class StateHashes:
     __slots__ = (
         "_answer", "_boot_id", "_cluster", "_comparisons", "_connected", "_groups", "_next", "_node",
         "_request", "_send", "_send_request", "_settings", "_waiting",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], boot_id: bytes,
         up: Mapping[NodeId, bytes], send: SendToPeer, settings: EngineSettings, send_request: SendRequest,
         comparisons: PacedHashes, answer: Answer,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``comparisons``: those that nobody has asked for. ``answer`` answers a client's request."""
         self._node: Final = node
         self._cluster: Final = cluster

@@ -123,7 +123,7 @@ class Forwarding:
             if (
                 levels is not None and levels.know(LEVEL_OF_WITHDRAWALS)
                 and any(key[0] == connection for key in under_way)
-            ):  # fmt: skip
+            ):
                 out.peer(node, Priority.LOG, encode_withdrawn_section(self.external_number(connection)))
 
     def closed(self, connection: int) -> None:

@@ -34,7 +34,7 @@ _URGENT = frozenset(
         MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY, MessageKind.VOTE, MessageKind.VOTE_REPLY,
         MessageKind.TIMEOUT_NOW,
     )
-)  # fmt: skip
+)
 
 
 class Keepalives:
@@ -65,7 +65,7 @@ class Outbox:
     __slots__ = (
         "_answer_count", "_answers", "_answers_early", "_beats", "_early_min", "_keepalives", "_last_group",
         "_last_raft", "_last_section", "_node", "counts", "effects", "internal", "send",
-    )  # fmt: skip
+    )
 
     def __init__(self, node: NodeId, answers_early: int, counts: Counts | None = None) -> None:
         self.counts: Final = Counts() if counts is None else counts

@@ -149,7 +149,7 @@ def encode_raft(group: GroupId, message: Message) -> bytes:
             SectionKind.RAFT, RAFT_BYTES, group, message.kind, message.reject, message.sender,
             message.receiver, message.term, message.index, message.log_term, message.commit, message.hint,
             message.context, message.clock, 0,
-        )  # fmt: skip
+        )
     parts = [b""]
     size = RAFT_BYTES
     for entry in entries:
@@ -161,7 +161,7 @@ def encode_raft(group: GroupId, message: Message) -> bytes:
         SectionKind.RAFT, size, group, message.kind, message.reject, message.sender, message.receiver,
         message.term, message.index, message.log_term, message.commit, message.hint, message.context,
         message.clock, len(entries),
-    )  # fmt: skip
+    )
     return b"".join(parts)
 
 
@@ -172,7 +172,7 @@ def are_alike(one: Message, other: Message) -> bool:
         or one.index != other.index or one.log_term != other.log_term or one.commit != other.commit
         or one.reject != other.reject or one.hint != other.hint or one.context != other.context
         or one.clock != other.clock or len(one.entries) != len(other.entries)
-    ):  # fmt: skip
+    ):
         return False
     return all(entry is other.entries[at] for at, entry in enumerate(one.entries))
 
@@ -213,7 +213,7 @@ def _message_at(data: bytes, at: int, entries: tuple[Entry, ...]) -> Message:
         Term(u64_at(data, at + 22)), Index(u64_at(data, at + _INDEX_AT)), Term(u64_at(data, at + 38)),
         Index(u64_at(data, at + 46)), entries, data[at + _FLAGS_AT] == 1, Index(u64_at(data, at + 54)),
         u64_at(data, at + 62), u64_at(data, at + 70),
-    )  # fmt: skip
+    )
 
 
 def encode_beat(group: GroupId, message: Message) -> bytes:
@@ -221,7 +221,7 @@ def encode_beat(group: GroupId, message: Message) -> bytes:
     return _RAFT.pack(
         group, message.kind, message.reject, message.sender, message.receiver, message.term, message.index,
         message.log_term, message.commit, message.hint, message.context, message.clock, 0,
-    )  # fmt: skip
+    )
 
 
 def decode_beats(payload: bytes) -> Iterator[tuple[GroupId, Message]]:

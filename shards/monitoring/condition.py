@@ -23,7 +23,7 @@ def condition(node: MeasuredNode, dashboard: str | None) -> dict[str, Any]:
     full = {
         namespace: sorted(limits[namespace].keys() & kinds.keys())
         for namespace, kinds in reached(settings).items() if limits.get(namespace, {}).keys() & kinds.keys()
-    }  # fmt: skip
+    }
     return {
         "problems": [[check.name, check.problem] for check in checks(node.engine) if check.problem],
         "warnings": warnings, "unreachable": node.peers.problems(),
@@ -31,4 +31,4 @@ def condition(node: MeasuredNode, dashboard: str | None) -> dict[str, Any]:
         "disk": {"free_bytes": disk.f_bavail * disk.f_frsize, "size_bytes": disk.f_blocks * disk.f_frsize},
         "dashboard": dashboard, "release": release(),
         "connections": node.clients.connections, "connections_max": node.clients.clients_max,
-    }  # fmt: skip
+    }

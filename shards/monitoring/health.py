@@ -27,7 +27,7 @@ def checks(engine: Engine) -> list[Check]:
     leaderless = [
         group for group, driver in sorted(engine.groups.items())
         if driver.replica.is_voter and not driver.replica.leader
-    ]  # fmt: skip
+    ]
     found = [
         Check("cluster", "" if formed else "the cluster has not formed, or this node has not joined it yet"),
         Check("store", "the store refuses writes for the moment" if engine.writer.is_stalled else ""),
@@ -64,5 +64,5 @@ def describe(found: Sequence[Check], *, verbose: bool) -> str:
         f"[{'!' if check.is_serving else '-'}] {check.name}: {check.problem}" if check.problem
         else f"[+] {check.name}: ok"
         for check in found if verbose or check.problem
-    ]  # fmt: skip
+    ]
     return "\n".join([*lines, "not ready" if failed else "ready", ""])

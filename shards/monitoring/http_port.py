@@ -60,7 +60,7 @@ class HttpPort:
     def __init__(
         self, node: MeasuredNode | None, hosts: Sequence[str], credentials: Credentials | None = None, *,
         only_health: bool = False, dashboard: tuple[Console, Permission] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``node``: None while it does not exist yet; then only health checks can be answered. ``hosts``: the
         names of this computer. Requests for other names are refused, so that no web page can
         have a browser ask here. Numeric addresses always work. ``credentials``: given to serve HTTPS, to

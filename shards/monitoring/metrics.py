@@ -51,7 +51,7 @@ class Groups:
         "state_bytes",
         "stopped_machines",
         "waiting",
-    )  # fmt: skip
+    )
 
     def __init__(self, node: NodeId, groups: Mapping[GroupId, GroupDriver]) -> None:
         self.roles: Final[dict[str, int]] = dict.fromkeys(ROLES.values(), 0)
@@ -170,7 +170,7 @@ def _differing(now: Measurement) -> list[Sample]:
     return [
         ((str(found["group"]), node), 1)
         for found in now.engine.replica_comparisons.differing()[:GROUPS_LISTED_MAX] for node in found["nodes"]
-    ]  # fmt: skip
+    ]
 
 
 def _compared(now: Measurement) -> list[Sample]:
@@ -512,7 +512,7 @@ FAMILIES: Final = (
         "backup_failing", "gauge", (), "Whether the last scheduled backup failed; 0 without a schedule.",
         _backup_failing,
     ),
-)  # fmt: skip
+)
 
 
 class _Registry:

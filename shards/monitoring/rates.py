@@ -30,7 +30,7 @@ def frame(
             "entries_s": _sum(group["entries_s"] for group in mine),
             "calls_s": _calls(status, None if before is None else before.get(node["node"]), elapsed_s),
             "resident_bytes": usage.get("resident_bytes"), "cpu_percent": usage.get("cpu_percent"),
-        }  # fmt: skip
+        }
         rows.append(row)
     return {
         "cluster": next((status["cluster"] for status in statuses.values()), None),
@@ -66,7 +66,7 @@ def _groups(
         leading = max(
             ((node, one) for node, one in seen if one["role"] == "leader"),
             key=lambda pair: pair[1]["term"], default=None,
-        )  # fmt: skip
+        )
         furthest = max(one["commit"] for _, one in seen)
         _, shown = leading or max(seen, key=lambda pair: pair[1]["commit"])
         since = former.get(number)
@@ -80,7 +80,7 @@ def _groups(
             "sessions": shown["sessions"],
             "slots": shown["slots"],
             "replicas": len(seen),
-        })  # fmt: skip
+        })
     return rows
 
 

@@ -16,7 +16,7 @@ from quorate.shards.telemetry.counts import CallCounts
 _LIMITS: Final = {
     "open_files": resource.RLIMIT_NOFILE, "memory_bytes": resource.RLIMIT_AS,
     "file_bytes": resource.RLIMIT_FSIZE, "core_bytes": resource.RLIMIT_CORE,
-}  # fmt: skip
+}
 
 
 def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
@@ -54,7 +54,7 @@ def report(config: NodeConfig, node: MeasuredNode) -> dict[str, Any]:
         "refusals": {str(code): count for code, count in enumerate(counts.refused) if count},
         "commands": {str(type_): _calls(calls) for type_, calls in counts.commands.items()},
         "queries": {str(type_): _calls(calls) for type_, calls in counts.queries.items()},
-    }  # fmt: skip
+    }
     if config.admin is not None:  # Otherwise its libraries are not loaded.
         from quorate.shards.monitoring.metrics import exposition
 
@@ -70,4 +70,4 @@ def _calls(calls: CallCounts) -> dict[str, Any]:
     return {
         "outcomes": {str(code): count for code, count in enumerate(calls.outcomes) if count},
         "durations": list(calls.durations.buckets), "total_ms": calls.durations.sum_us // 1000,
-    }  # fmt: skip
+    }

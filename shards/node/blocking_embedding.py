@@ -18,7 +18,7 @@ from quorate.shards.node import embedding
 def embedded(
     directory: str | os.PathLike[str], *, groups: int = embedding.GROUPS, session_timeout: float = 10.0,
     namespace: str = "", name: str | None = None, machines: Sequence[str] = (), tracing: float | None = None,
-) -> Client:  # fmt: skip
+) -> Client:
     """Runs a single node inside this process, without a network, and returns its client::
 
         with quorate.blocking.embedded("data") as client:

@@ -22,7 +22,7 @@ PATIENCE_S: Final = 1.0
 _PAUSE_S: Final = 0.02
 QUESTION: Final = encode_query(Query(
     SlotId(GROUP_SLOT), 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.STALE, 0, ["", "", "", 1, 0], b""
-))  # fmt: skip
+))
 """A read from this node's replica of group 0 that may be no older than the question. The replica answers once
 the leader has told up to where the log is committed, and all of that is applied here."""
 

@@ -98,7 +98,7 @@ class Waker:
 
     __slots__ = (
         "_direct", "_ended", "_is_called", "_is_held", "_is_running", "_is_sleeping", "_poller", "_works",
-    )  # fmt: skip
+    )
 
     def __init__(self, poller: Poller, direct: DirectWait | None = None) -> None:
         """``direct``: given if the driver may block the event loop for some milliseconds."""
@@ -204,7 +204,7 @@ class Driver:
         self, engine: Rounds, leaderships: Leaderships, waker: Waker, peers: PeerSender,
         clients: ClientSender, names: Mapping[NodeId, str], ready: Callable[[], object],
         traced: Callable[[Sequence[TracedCall]], object] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Every caller that puts something into the engine's inbox calls ``waker.wake``. ``names`` has the
         names of all nodes by id, and changes with the cluster. ``ready`` is called once, when the engine
         serves. ``traced`` makes spans of calls."""

@@ -41,7 +41,7 @@ class EffectRunner:
     def __init__(
         self, peers: PeerSender, clients: ClientSender, names: Mapping[NodeId, str],
         traced: Callable[[Sequence[TracedCall]], object] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``traced`` makes spans of calls."""
         self._traced: Final = traced
         self._peers: Final = peers

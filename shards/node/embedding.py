@@ -44,7 +44,7 @@ _NOWHERE: Final = ("embedded", 0)
 def embedded(
     directory: str | os.PathLike[str], *, groups: int = GROUPS, session_timeout: float = 10.0,
     namespace: str = "", name: str | None = None, machines: Sequence[str] = (), tracing: float | None = None,
-) -> AbstractAsyncContextManager[Client]:  # fmt: skip
+) -> AbstractAsyncContextManager[Client]:
     """Runs a single node inside this process, without a network, and returns its client, under trio or
     asyncio::
 
@@ -74,7 +74,7 @@ def embedded(
         name=_NAME, data=Path(directory).absolute(), listen=None, peer=None, advertise=_NOWHERE,
         cluster={_NAME: _NOWHERE}, groups=groups, replicas=1, owns_process=False,
         machines=tuple(machines), tracing=tracing is not None,
-    )  # fmt: skip
+    )
     if tracing is not None:
         tracer_of(tracing)
     return EmbeddedBlock(config, session_timeout, namespace, name, tracing)
@@ -87,7 +87,7 @@ class EmbeddedBlock(AbstractAsyncContextManager[Client]):
     def __init__(
         self, config: NodeConfig, session_timeout: float, namespace: str, name: str | None,
         tracing: float | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._config: Final = config
         self._session_timeout: Final = session_timeout
         self._namespace: Final = namespace
@@ -107,7 +107,7 @@ class EmbeddedBlock(AbstractAsyncContextManager[Client]):
         return local_client(
             node, session_timeout=self._session_timeout, namespace=self._namespace, name=self._name,
             tracing=self._tracing,
-        )  # fmt: skip
+        )
 
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
@@ -135,7 +135,7 @@ class _NodeAndClient(AbstractAsyncContextManager[Client]):
     def __init__(
         self, config: NodeConfig, failed: Failed | None,
         client_of: Callable[[LocalNode], AbstractAsyncContextManager[Client]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._config: Final = config
         self._failed: Final = failed
         self._client_of: Final = client_of
@@ -183,7 +183,7 @@ def local_node(config: NodeConfig, failed: Failed | None = None) -> AbstractAsyn
 def local_client(
     node: LocalNode, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None,
     tracing: float | None = None,
-) -> AbstractAsyncContextManager[Client]:  # fmt: skip
+) -> AbstractAsyncContextManager[Client]:
     """A client that is connected to ``node`` without a network, and to other nodes by TCP."""
     return attach(
         [node.address], node.dial, session_timeout=session_timeout, namespace=namespace, name=name,

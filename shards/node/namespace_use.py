@@ -29,7 +29,7 @@ class NamespaceUse:
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates,
         watched: Callable[[], Iterable[PrimitiveId]], gateways: Sequence[GatewayUse] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``watched`` returns the primitive of each watch that this node serves."""
         self._gateways: Final = gateways
         self._groups: Final = groups

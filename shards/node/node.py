@@ -113,7 +113,7 @@ class RunningNode(NamedTuple):
 async def run_node(
     config: NodeConfig, *, mux_timing: MuxTiming | None = None, platform: Platform | None = None,
     task_status: trio.TaskStatus[RunningNode] = trio.TASK_STATUS_IGNORED,
-) -> None:  # fmt: skip
+) -> None:
     """Runs a node until cancelled. ``task_status`` is started when the store is open and the node listens.
     Opening the store blocks the event loop. ``platform`` is this computer unless given.
 
@@ -133,7 +133,7 @@ async def run_node(
             _tuned() if config.owns_process else nullcontext(),
             platform.open_store(config) as opened, closing(platform.network.poller()) as poller,
             _audit_file(config) as audit,
-        ):  # fmt: skip
+        ):
             try:
                 await _run(
                     config, platform, opened, poller, audit, mux_timing or MuxTiming(), task_status
@@ -153,7 +153,7 @@ async def run_node(
 async def _run(
     config: NodeConfig, platform: Platform, opened: NodeStore, poller: Poller, audit: AuditFile | None,
     mux_timing: MuxTiming, task_status: trio.TaskStatus[RunningNode],
-) -> None:  # fmt: skip
+) -> None:
     clock, random, directory = platform.clock, platform.random, opened.directory
     credentials = credentials_of(config)
     boot_id = random.randbytes(16)
@@ -173,12 +173,12 @@ async def _run(
     engine = Engine(
         node=node, boot_id=boot_id, store=opened.store, clock=clock, random=random, settings=settings,
         process=itself, audit=audit, state_changed=follower.follow, level_raised=follower.raise_level,
-    )  # fmt: skip
+    )
     engine.start()
     own = NodeInfo(
         node, config.name, address_text(config.advertise), address_text(config.cluster[config.name]),
         directory.store_id,
-    )  # fmt: skip
+    )
     engine.register(own, config.labels)
     founder: Founder | Joined
     if admission is None:
@@ -198,7 +198,7 @@ async def _run(
     peers = Peers(
         founder, engine, name=config.name, store_id=directory.store_id, boot_id=boot_id,
         node_ids=node_ids, clock=clock, wake=waker.wake,
-    )  # fmt: skip
+    )
     members = () if admission is None else admission.nodes
     addresses = {info.name: text_address(info.peer_address) for info in members}
     cluster = {name: address for name, address in addresses.items() if address} | dict(config.cluster)
@@ -213,14 +213,14 @@ async def _run(
         clients_max=limits.all, credentials=credentials, per_address_max=limits.per_address,
         per_user_max=limits.per_user, audit=NoAudit() if audit is None else audit,
         authenticator=authenticator,
-    )  # fmt: skip
+    )
     running = RunningNode(
         address_text(config.advertise), trio.Event(), clients.connect, clients.serve,
         partial(waits_for, engine, peers),
         ClusterAccess(
             engine.node, engine.known, engine.groups, engine.forwarding.up, engine.propose, waker.wake
         ),
-    )  # fmt: skip
+    )
     spans = _spans(config, engine, clock) if config.tracing else None
     driver = Driver(
         engine, engine.leaderships, waker, mux, clients, peers.names, partial(_serves, config, running), spans
@@ -228,13 +228,13 @@ async def _run(
     certificates = CertificateNews([], {})
     measured = MeasuredNode(
         config.name, config.data, engine, clients, mux, running.cluster, audit, certificates, {}
-    )  # fmt: skip
+    )
     itself.begin(measured)
     ports = _http_ports(config, measured, credentials, clients, authenticator)
     gateways = _gateways(
         config, measured, credentials, clients, authenticator, random, poller, waker.soon,
         NoAudit() if audit is None else audit, limits,
-    )  # fmt: skip
+    )
     measured.etcd.update(
         (address_text(address), gateway)
         for (address, _), gateway in zip(config.etcd, gateways, strict=True)
@@ -261,23 +261,23 @@ async def _run(
                         nursery.start_soon(
                             keep_running, "looking for a new administrator", take_tokens, config.data,
                             running.cluster,
-                        )  # fmt: skip
+                        )
                         if credentials is not None:
                             hosts = config.advertise[0], config.cluster[config.name][0]
                             nursery.start_soon(
                                 keep_running, "reading the certificates", follow_files, credentials, hosts,
                                 (clients, mux), certificates,
-                            )  # fmt: skip
+                            )
                         if opened.space is not None:
                             nursery.start_soon(
                                 keep_running, "measuring the disk's space", watch_space, opened.space,
                                 engine, waker,
-                            )  # fmt: skip
+                            )
                         nursery.start_soon(
                             keep_running, "counting for quotas", count_quotas, running.address,
                             running.connect, running.cluster, engine, itself, opened.store,
                             [gateway.quota_use for gateway in gateways],
-                        )  # fmt: skip
+                        )
                         nursery.start_soon(
                             keep_running, "watching for expired tokens", tell_expired, running.cluster
                         )
@@ -382,7 +382,7 @@ def _gateways(
     config: NodeConfig, node: MeasuredNode, credentials: Credentials | None, clients: ClientServer,
     authenticator: Authenticator, random: Random, poller: Poller, soon: Soon, audit: Audit,
     limits: ClientLimits,
-) -> list[Gateway]:  # fmt: skip
+) -> list[Gateway]:
     """Those that serve clients of etcd. What they need is loaded only for them."""
     if not config.etcd:
         return []
@@ -394,7 +394,7 @@ def _gateways(
             credentials, soon, audit, limits, config.etcd_settings,
         )
         for _, namespace in config.etcd
-    ]  # fmt: skip
+    ]
 
 
 def _serves(config: NodeConfig, running: RunningNode) -> None:
@@ -433,7 +433,7 @@ class _Follower:
 async def _admission(
     config: NodeConfig, platform: Platform, directory: NodeRecord, boot_id: bytes,
     credentials: Credentials | None,
-) -> Admission | None:  # fmt: skip
+) -> Admission | None:
     """What this node learned when it joined its cluster; None for a founding node. At its first start with
     ``join``, it is admitted now. At later ones it takes new addresses from the members, if they answer."""
     known = None if directory.admission is None else decode_admission(directory.admission)
@@ -447,11 +447,11 @@ async def _admission(
     hello = Hello(
         PEER_VERSION, Purpose.JOIN, config.name, "", directory.store_id, boot_id,
         b"" if known is None else known.cluster_id, OWN_LEVELS, 0 if known is None else known.node,
-    )  # fmt: skip
+    )
     request = JoinRequest(
         address_text(config.advertise), address_text(config.cluster[config.name]), config.spare,
         config.labels or (),
-    )  # fmt: skip
+    )
     if known is None:
         async with _listening(config, platform.network):
             pass  # If a port is taken, the cluster need not learn of this node.
@@ -459,7 +459,7 @@ async def _admission(
         admitted = await ask_to_join(
             platform.network, config.join, hello, request, platform.random, insist=known is None,
             credentials=credentials,
-        )  # fmt: skip
+        )
     except StartError:
         directory.unbind()  # The next attempt may use another name.
         raise
@@ -501,7 +501,7 @@ def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: E
     return Started(
         config.name, address_text(config.advertise), dict(cluster)[config.name], cluster, config.groups,
         config.replicas, config.together, str(config.data),
-    )  # fmt: skip
+    )
 
 
 def _founder(config: NodeConfig, directory: FoundingRecord, engine: Engine) -> Founder:
@@ -524,20 +524,20 @@ def _warn_of_ignored_options(config: NodeConfig, engine: Engine) -> None:
         log.warning(
             "the number of groups was fixed when the cluster was founded; --groups changes nothing",
             groups=len(groups), asked=config.groups,
-        )  # fmt: skip
+        )
     leaders = {info.replicas[0][1] for info in groups}
     if len(groups) > 1 < len(shard_map.nodes) and config.together is not (len(leaders) == 1):
         log.warning(
             "where leaders belong was fixed when the cluster was founded; --leaders changes nothing",
             leaders=leaders_text(len(leaders) == 1), asked=leaders_text(config.together),
-        )  # fmt: skip
+        )
     replicas = max((len(info.replicas) for info in groups), default=0)
     asked = min(config.replicas, len(shard_map.nodes))
     if groups and replicas != asked:
         log.warning(
             "the number of replicas was fixed when the cluster was founded; --replicas changes nothing",
             replicas=replicas, asked=asked,
-        )  # fmt: skip
+        )
 
 
 @asynccontextmanager

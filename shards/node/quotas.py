@@ -37,7 +37,7 @@ CHANGE: Final = 0.05
 SIZED: Final = frozenset((
     "counter_map", "etcd", "kv", "list", "log", "map", "multimap", "queue", "set", "sorted_map", "sorted_set",
     "tree", "work_queue",
-))  # fmt: skip
+))
 """Types that have entries. Primitives of all others count as one key, except those of ``FREE``."""
 FREE: Final = frozenset(machine.NAME for machine in machines().values() if machine.IDLE_MS)
 """Types that the cluster removes when they are idle."""
@@ -55,7 +55,7 @@ class QuotaMeter:
     def __init__(
         self, address: str, dial: Callable[[str], Any], cluster: ClusterAccess,
         used: dict[str, dict[str, int]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``dial`` connects to a node. ``used`` takes what each namespace uses, by kind."""
         self._address: Final = address
         self._dial: Final = dial
@@ -136,7 +136,7 @@ class QuotaMeter:
         return {
             kind: found[kind] for kind in KINDS
             if kind in found and (kind != Kind.BYTES or (stored and not found["uncounted"]))
-        }  # fmt: skip
+        }
 
     async def _sum(self, client: Client, questions: list[bytes], *, renew: bool) -> dict[str, int]:
         """Adds up the answers of all nodes that are up."""

@@ -97,12 +97,12 @@ class _Client:
 
     __slots__ = (
         "address", "caller", "connection", "link", "name", "protocol", "session", "token", "until", "user",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, connection: int, link: ByteLink, caller: Caller, until: float, address: str, user: str,
         session: TlsSession | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.connection: Final = connection
         self.link: Final[ByteLink] = link
         self.protocol: Final = Connection(Role.NODE)
@@ -131,7 +131,7 @@ class ClientServer:
         credentials: Credentials | None = None, per_address_max: int | None = None,
         per_user_max: int | None = None, audit: Audit = _NO_AUDIT,
         authenticator: Authenticator | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``wake`` tells the engine's driver that there is something in the inbox. ``transfer`` reads and
         writes accepted connections, and ``poller`` polls them after the handshake. ``capabilities`` has the
         protocol versions and features that the node offers. With ``credentials``, clients need TLS.
@@ -220,7 +220,7 @@ class ClientServer:
     async def run(
         self, listeners: Sequence[trio.abc.Listener[Any]], *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Serves until cancelled, then sends GOODBYE to every client and closes ``listeners``. There may be
         none: :meth:`connect` works without them, once ``task_status`` is started."""
         plain_poller = self._poller if self._credentials is None else None
@@ -287,7 +287,7 @@ class ClientServer:
         link = SocketLink(
             stream, transfer, queue_bytes_max=CLIENT_QUEUE_BYTES_MAX, poller=self._poller,
             start=lambda run: self._start(link.close, run),
-        )  # fmt: skip
+        )
         return link
 
     def _accept(self, stream: Any, host: str) -> None:
@@ -317,7 +317,7 @@ class ClientServer:
             transfer = await accept_secured(
                 stream, self._transfer, credentials, self._handshake_s,
                 refused=_encode_refusal, accepts_tokens=True,
-            )  # fmt: skip
+            )
         except BaseException as error:
             self._addresses.release(address)
             if not isinstance(error, OSError):
@@ -353,7 +353,7 @@ class ClientServer:
     def _serve(
         self, link: ByteLink, caller: Caller = _LOCAL, until: float = math.inf, address: str = "",
         user: str = "", session: TlsSession | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Serves a client until the connection ends. See :class:`_Client` for the arguments."""
         until = min(until, trio.current_time() + self._handshake_s)
         client = _Client(self._next, link, caller, until, address, user, session)
@@ -551,7 +551,7 @@ class ClientServer:
             if access.is_on or caller.needs_token:
                 raise _Denied(reason)
             log.warning("client served although access control would refuse it", host=caller.address,
-                        reason=reason)  # fmt: skip
+                        reason=reason)
         if caller.needs_token:
             raise _Denied(NO_TOKEN)
         if access.is_on and not caller.is_trusted and access.grants_of(caller.user) is None:
@@ -564,7 +564,7 @@ class ClientServer:
         welcome = Welcome(
             protocol.negotiated.version, shard_map.cluster_id, self._node, self._boot_id, shard_map.version,
             self._capabilities if hello.has_range else None,
-        )  # fmt: skip
+        )
         if self._last_welcome[0] != welcome:
             self._last_welcome = welcome, encode_welcome(welcome)
         client.link.send(protocol.sending(self._last_welcome[1]))

@@ -46,7 +46,7 @@ class ServedSpans:
         parent = SpanContext(
             int.from_bytes(context[:16], "big"), int.from_bytes(context[16:24], "big"), is_remote=True,
             trace_flags=TraceFlags(context[24]),
-        )  # fmt: skip
+        )
         if not parent.is_valid:
             return
         span = self._tracer.start_span(
@@ -56,7 +56,7 @@ class ServedSpans:
                 "db.system.name": "quorate", "quorate.node": self._name, "quorate.group": call.group,
                 "quorate.entry_records": call.together,
             },
-        )  # fmt: skip
+        )
         inside, began_us = trace.set_span_in_context(span), call.arrived_us
         for step, ended_us in (*call.steps, ("answer", now_us)):
             part = self._tracer.start_span(step, context=inside, start_time=epoch_ns + began_us * 1000)

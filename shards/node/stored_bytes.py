@@ -55,7 +55,7 @@ class StoredBytes:
 
     def __init__(
         self, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver], store: StoredStates,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._store: Final = store
@@ -145,7 +145,7 @@ class StoredBytes:
         if (
             known is not None and known.is_settled
             and instance[0] != MachineMachine.TYPE  # Those of users need not emit an event for each change.
-        ):  # fmt: skip
+        ):
             return known._replace(applied=index)
         size = await _sum(rows, target) + await _sum(rows, history, live_only=not keeps_history)
         is_settled = not keeps_history or (known is not None and known.size == size)

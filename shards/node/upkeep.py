@@ -78,7 +78,7 @@ async def watch_space(space: DiskSpace, engine: Engine, waker: Waker) -> None:
 async def count_quotas(
     address: str, connect: Callable[[], ByteLink], cluster: ClusterAccess, engine: Engine,
     itself: SelfDescription, store: Store, gateways: Sequence[GatewayUse] = (),
-) -> None:  # fmt: skip
+) -> None:
     """Counts what namespaces use once any has a quota. Until then it does not load what that needs."""
     while True:
         await trio.sleep(QUOTAS_S)

@@ -100,7 +100,7 @@ class Survivor:
     def __init__(
         self, store: Store, store_id: bytes, pause: Callable[[], None],
         others: Mapping[str, Store] = MappingProxyType({}),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Changes nothing. ``pause`` waits a moment, for a store that is behind. ``others``: stores of other
         nodes by name, which are only read. Raises :class:`StoreDamaged` if a node does not know its cluster,
         or belongs to another one."""
@@ -125,7 +125,7 @@ class Survivor:
         state = states[self._sources[SYSTEM_GROUP][0]]
         mine = [] if state is None else [
             info.id for info in state.shard_map.nodes.values() if info.store_id == store_id
-        ]  # fmt: skip
+        ]
         if state is None or not mine:
             raise StoreDamaged("the cluster has removed this node: begin with another one")
         self.state: Final[ClusterState] = state
@@ -163,7 +163,7 @@ class Survivor:
     def recover(
         self, cluster_id: bytes, time_s: int, known: Mapping[GroupId, int] = MappingProxyType({}),
         skipped: int = _NUMBERS_SKIPPED,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Makes the node the whole cluster, which gets the id ``cluster_id``. Returns its incarnation. After
         an interruption it must be repeated before the node starts. ``known``: the last revision that is left
         of the former cluster, by group; by default that of the group's state. ``skipped``: how many ids and
@@ -181,7 +181,7 @@ class Survivor:
             if group != SYSTEM_GROUP:
                 for slot, epoch in self._keep(
                     group, replicas[group], revision, None, known, skipped
-                ).items():  # fmt: skip
+                ).items():
                     owned[slot] = max(owned.get(slot, (0, 0)), (epoch, group))
         owners, epochs = self._begin_again(replicas, owned, revision, skipped)
         name = self.state.shard_map.nodes[self.node].name
@@ -241,7 +241,7 @@ class Survivor:
     def _keep(
         self, group: GroupId, replica: ReplicaId, revision: int, record: bytes | None,
         known: Mapping[GroupId, int], skipped: int,
-    ) -> dict[int, int]:  # fmt: skip
+    ) -> dict[int, int]:
         """Applies the whole log of a group and ``record``, and makes the node's replica its only member.
         Returns the slots of the group with their epochs."""
         source, stored = self._sources[group]
@@ -282,7 +282,7 @@ class Survivor:
         term = Term(max(stored.hard_state.term, log.term(last)) + 1)
         batch.switch(stored._replace(
             membership=Membership((replica,)), hard_state=HardState(term, NOBODY, last), applied=last
-        ))  # fmt: skip
+        ))
         self._write(batch)
         return slots
 

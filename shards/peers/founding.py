@@ -190,7 +190,7 @@ def compare(mine: Statement, theirs: Statement) -> Compatibility:
         # A node that has recorded a founding set stays; otherwise the younger one stops.
         i_stop = (bool(mine.founding_set), mine.age_ms, mine.name) < (
             bool(theirs.founding_set), theirs.age_ms, theirs.name
-        )  # fmt: skip
+        )
         return Compatibility(i_stop, not i_stop, difference)
     if mine.founding_set and theirs.founding_set:
         same = mine.founding_set == theirs.founding_set and _has_store_of(mine, theirs)
@@ -322,7 +322,7 @@ class Founder:
             started.name, self._record.store_id, started.client_address, started.peer_address,
             started.cluster, started.groups, started.replicas, self.founding_set, self.formed,
             tuple(sorted(self._clients.items())), age_ms, started.together,
-        )  # fmt: skip
+        )
 
     def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
         """Whether this node can work with the sender of a statement. Changes nothing."""

@@ -60,7 +60,7 @@ _FORMER_RELEASE: Final = "unknown purpose"
 async def ask_to_join(
     network: Network, members: Sequence[Address], hello: Hello, request: JoinRequest, random: Random, *,
     insist: bool, credentials: Credentials | None = None,
-) -> Admission | None:  # fmt: skip
+) -> Admission | None:
     """Asks the members in turn. With ``insist``, it goes on until one of them decides; otherwise it returns
     None if none does. Raises :class:`StartError` if the cluster refuses the node, and :class:`NodeRemoved` if
     it has removed it."""
@@ -163,7 +163,7 @@ class Admitting:
         record = admit_record(
             hello.name, request.client_address, request.peer_address, hello.store_id, request.state,
             request.labels,
-        )  # fmt: skip
+        )
         with trio.move_on_after(ADMIT_S):
             while True:
                 code, result = await self._propose(record)

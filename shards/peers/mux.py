@@ -141,7 +141,7 @@ class Mux:
     def __init__(
         self, name: str, cluster: Mapping[str, Address], owner: Owner, random: Random, timing: MuxTiming,
         network: Network = SYSTEM, poller: Poller | None = None, credentials: Credentials | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``poller`` polls the connections that are up. With ``credentials`` they use TLS."""
         self._credentials: Final = credentials
         self._name: Final = name
@@ -275,7 +275,7 @@ class Mux:
                     transfer = await accept_secured(
                         stream, self._network, self._credentials, self._timing.handshake_s,
                         refused=_encode_disconnect, check=objection_to_peer,
-                    )  # fmt: skip
+                    )
             except OSError as error:
                 self._log_once(host, plain_reason(error))
                 return

@@ -88,7 +88,7 @@ class Peers:
     def __init__(
         self, founder: Founder | Joined, engine: EnginePort, *, name: str, store_id: bytes, boot_id: bytes,
         node_ids: dict[str, NodeId], clock: Clock, wake: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``node_ids``: this node and its peers by name, as far as known. ``wake`` tells the engine's driver
         that there is something in the inbox."""
         self._founder: Final = founder
@@ -126,7 +126,7 @@ class Peers:
         return Hello(
             PEER_VERSION, purpose, self._name, expected, self._store_id, self._boot_id, cluster_id,
             OWN_LEVELS, self._node_ids[self._name] if cluster_id else 0,
-        )  # fmt: skip
+        )
 
     @property
     def _cluster_id(self) -> bytes:

@@ -61,7 +61,7 @@ class ProposedEntry:
     def __init__(
         self, term: Term, records: Sequence[Record], origins: Sequence[Origin], arrived_us: int = 0,
         proposed_us: int = 0,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.arrived_us: Final = arrived_us
         """When the first of its records arrived."""
         self.proposed_us: Final = proposed_us

@@ -148,7 +148,7 @@ class AuditFile:
             "time": datetime.fromtimestamp(self._now(), UTC).isoformat(timespec="milliseconds"),
             "node": self._node, "address": caller.address, "user": caller.user, "operation": operation,
             "object": target, "outcome": outcome,
-        }  # fmt: skip
+        }
         if reason:
             line["reason"] = reason
         if repeated:

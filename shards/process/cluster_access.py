@@ -20,7 +20,7 @@ class ClusterAccess:
         self, node: NodeId, cluster: KnownCluster, groups: Mapping[GroupId, GroupDriver],
         up: Mapping[NodeId, bytes], propose: Callable[[bytes, Callable[[int, bytes], object]], object],
         wake: Callable[[], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``propose`` puts a record for group 0 into the engine's inbox, and ``wake`` wakes its driver."""
         self._node: Final = node
         self._cluster: Final = cluster

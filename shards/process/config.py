@@ -141,7 +141,7 @@ def credentials_of(config: NodeConfig) -> Credentials | None:
             config.tls, allows_plaintext=config.allows_plaintext, accepts_tokens=config.accepts_tokens,
             protocols=("h2", "http/1.1") if config.etcd else (), check=NodeCertificateCheck(),
             etcd_accepts_tls_1_2=config.etcd_settings.tls_min_version == "1.2",
-        )  # fmt: skip
+        )
     except CertificateError as error:
         raise StartError(str(error)) from error
 

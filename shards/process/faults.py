@@ -42,7 +42,7 @@ class Contained:
     def __init__(
         self, what: str, end: Callable[[], object] | None = None, *,
         misuse: type[Exception] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``what`` the block does, for the log. ``end`` is called after an error, to clear up. ``misuse``:
         errors for which the other end is to blame. They are only worth a warning."""
         self._misuse: Final = misuse

@@ -144,7 +144,7 @@ class SnapshotReceiver:
     def __init__(
         self, groups: Mapping[GroupId, GroupDriver], send: SendToPeer, note: Callable[[str], object],
         settings: EngineSettings, log: Callable[[GroupId], LogReader], writer: StoreWriter, reopen: Reopen,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``log`` returns the stored log of a group."""
         self._groups: Final = groups
         self._send: Final = send
@@ -318,7 +318,7 @@ class SnapshotReceiver:
         stored = StoredReplica(
             ReplicaIdentity(group, replica.id), snapshot.membership,
             HardState(replica.term, replica.vote, index), index, snapshot.epoch, snapshot.epoch,
-        )  # fmt: skip
+        )
         batch = self._writer.batch()
         for epoch in range(former.epoch, snapshot.epoch):  # Those of abandoned snapshots included.
             batch.drop_state(group, epoch)

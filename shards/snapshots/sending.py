@@ -46,7 +46,7 @@ class OutgoingSnapshot:
     def __init__(
         self, group: GroupId, sender: ReplicaId, receiver: ReplicaId, at: tuple[NodeId, bytes], transfer: int,
         entry: tuple[Term, Index], membership: Membership, view: StateView, now_ms: int,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``view`` and ``membership`` are the state after ``entry``. ``at`` is the receiver's node and its
         boot id. ``transfer`` is a number that this node has never used before."""
         self.group: Final = group
@@ -100,7 +100,7 @@ class OutgoingSnapshot:
         message = Message(
             MessageKind.SNAPSHOT, self._sender, self.receiver, term, index=self.index, log_term=self._term,
             context=self.transfer, hint=Index(number),
-        )  # fmt: skip
+        )
         out.peer(self.node, Priority.BULK, encode_snapshot(self.group, message, part))
 
     def _make(self, part_bytes: int) -> bytes:
@@ -130,7 +130,7 @@ class SnapshotSender:
     def __init__(
         self, groups: Groups, boot_id: bytes, up: Mapping[NodeId, bytes], out: Outbox,
         settings: EngineSettings, store: StoredGroups,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._groups: Final = groups
         self._connected: Final = up
         self._out: Final = out
@@ -169,7 +169,7 @@ class SnapshotSender:
         found: list[dict[str, Any]] = [
             {"to": one.node, "index": one.index, "bytes": one.sent_bytes}
             for (of_group, _), one in self._sending.items() if of_group == group
-        ]  # fmt: skip
+        ]
         found.extend({"refused": why} for (of_group, _), why in self._refused.items() if of_group == group)
         return found
 
@@ -179,7 +179,7 @@ class SnapshotSender:
         found = [
             (member in driver.replica.membership.learners, group, member)
             for group, driver in self._groups.awake.items() for member in driver.replica.needing_snapshot
-        ]  # fmt: skip
+        ]
         for _, group, member in sorted(found):
             self._want(now_ms, group, member, self._groups.all[group].leadership.nodes.get(member))
         for key, sending in list(self._sending.items()):
@@ -244,7 +244,7 @@ class SnapshotSender:
             self._sending[key] = OutgoingSnapshot(
                 group, driver.replica.id, member, (node, boot_id), self._last_transfer, (term, index),
                 driver.replica.membership, view, now_ms,
-            )  # fmt: skip
+            )
             driver.replica.snapshot_sending(member, index)
 
     def _send_part(self, now_ms: int) -> None:

@@ -27,7 +27,7 @@ class Snapshots:
     def __init__(
         self, groups: Groups, boot_id: bytes, up: Mapping[NodeId, bytes], out: Outbox,
         settings: EngineSettings, store: StoredGroups, writer: StoreWriter, reopen: Reopen,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._sender: Final = SnapshotSender(groups, boot_id, up, out, settings, store)
         self._receiver: Final = SnapshotReceiver(
             groups.all, out.peer, out.note, settings, store.log, writer, reopen

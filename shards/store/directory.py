@@ -125,7 +125,7 @@ class StoreDirectory:
             _check_unused(path)
             _sync_path(path)
             fields = {"format": FORMER_VERSION, "id": secrets.token_hex(STORE_ID_BYTES), "node": name,
-                      "database": False}  # fmt: skip
+                      "database": False}
             write_small_file(path / "store", fields)
         if fields["format"] not in (FORMER_VERSION, FORMAT_VERSION):
             raise DirectoryRefused(
@@ -145,7 +145,7 @@ class StoreDirectory:
             raise OfAnotherNode(
                 f"{path} is the directory of node {fields['node']!r}, not of {name!r}: "
                 "give each node a directory of its own", fields["node"],
-            )  # fmt: skip
+            )
         if removed is not None:
             raise RemovedFromCluster(f"{removed['reason']}; to join again, start with an empty directory")
         directory = cls(path, name, bytes.fromhex(fields["id"]), lock)

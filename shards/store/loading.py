@@ -44,7 +44,7 @@ def stored_replicas(meta: Reader) -> Iterator[StoredReplica]:
         yield StoredReplica(
             ReplicaIdentity(group, replica), membership, decode_hard_state(group, hard_state), index, epoch,
             0 if staged is None else decode_staged(group, staged),
-        )  # fmt: skip
+        )
 
 
 def tombstones(meta: Reader) -> dict[GroupId, ReplicaId]:

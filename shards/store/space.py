@@ -41,7 +41,7 @@ class DiskSpace:
     __slots__ = (
         "_checked_s", "_directory", "_file", "_left", "_now", "_short_since_s", "free", "gives_up", "keeps",
         "reserve",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, directory: Path, *, keeps: bool = False, now: Callable[[], float] = time.monotonic

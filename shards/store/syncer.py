@@ -47,7 +47,7 @@ class SyncThread:
     def __init__(
         self, store: Durable, loop: EventLoop, done: Callable[[int], object],
         failed: Callable[[Exception], object],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._store: Final = store
         self._loop: Final = loop
         self._done: Final = done

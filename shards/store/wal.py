@@ -102,7 +102,7 @@ def check_wal(directory: Path, oldest: int = 0) -> WalReport:
     return WalReport(
         check.fault, check.last, check.synced, check.cut, tuple(check.later_files), check.resumed,
         tuple(check.padded),
-    )  # fmt: skip
+    )
 
 
 def wal_files(directory: Path) -> list[Path]:

@@ -216,7 +216,7 @@ class SystemMachine(Machine):
         ctx.table(SETTINGS).put(RECOVERIES.encode(), pack([[*reports, report]]))
         _save(ctx, facts._replace(
             version=facts.version + 1, cluster_id=cluster_id, next_group=next_group, next_replica=next_replica
-        ))  # fmt: skip
+        ))
         return OK
 
     # --- Nodes --------------------------------------------------------------------------------------
@@ -256,7 +256,7 @@ class SystemMachine(Machine):
         _save_placed(ctx, SYSTEM_GROUP, (*replicas, PlacedReplica(replica, node, ReplicaRole.LEARNER)))
         _save(ctx, facts._replace(
             version=facts.version + 1, next_node=facts.next_node + 1, next_replica=facts.next_replica + 1
-        ))  # fmt: skip
+        ))
         return Code.OK, pack([node, replica])
 
     def _member(self, ctx: Context, facts: _Facts, args: list[Any], body: bytes) -> Result:
@@ -329,7 +329,7 @@ class SystemMachine(Machine):
         ctx.table(FOUNDERS).put(U32.pack(group), pack([one.replica for one in placed]))
         _save(ctx, facts._replace(
             version=facts.version + 1, next_group=group + 1, next_replica=facts.next_replica + len(nodes)
-        ))  # fmt: skip
+        ))
         return Code.OK, U32.pack(group)
 
     def _delete_group(self, ctx: Context, facts: _Facts, group: int) -> Result:
@@ -543,7 +543,7 @@ class _Reader:
             self._touched = None
         elif self._touched is not None and op in (
             SystemOp.PLACE, SystemOp.CREATE_GROUP, SystemOp.DELETE_GROUP
-        ):  # fmt: skip
+        ):
             self._touched.add(GroupId(args[0]))
         elif self._touched is not None and op == SystemOp.ADMIT:
             self._touched.add(SYSTEM_GROUP)
@@ -602,5 +602,5 @@ class _Reader:
             facts.founded_groups if facts.level > LEVEL_MIN else facts.next_group - 1,
             _moves(view), settings,
             facts.next_node or max(nodes) + 1, access, facts.former_level or facts.level,
-        )  # fmt: skip
+        )
         return True

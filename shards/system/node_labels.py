@@ -42,8 +42,8 @@ def machines_of_all(members: Iterable[Member]) -> dict[str, frozenset[int]]:
         here = {
             name.removeprefix(_MACHINE): frozenset(map(int, versions.split(",")))
             for name, versions in member.labels if name.startswith(_MACHINE)
-        }  # fmt: skip
+        }
         found = here if found is None else {
             name: versions & here[name] for name, versions in found.items() if name in here
-        }  # fmt: skip
+        }
     return found or {}

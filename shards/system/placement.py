@@ -61,7 +61,7 @@ class Placement:
 
     __slots__ = (
         "_cluster", "_machine", "_machines", "_revision", "_slots", "_system_nodes", "changed", "node",
-    )  # fmt: skip
+    )
 
     def __init__(self, node: NodeId, cluster: KnownCluster) -> None:
         self.node: Final = node

@@ -49,7 +49,7 @@ MAKES_ROOM: Final = "remove something (key spaces keep what was removed until `c
 REMEDIES: Final[Mapping[str, str]] = {
     Kind.KEYS: "remove some", Kind.BYTES: MAKES_ROOM,
     Kind.WAITING: "try again when fewer wait", Kind.WATCHES: "end some",
-}  # fmt: skip
+}
 """What makes room."""
 
 
@@ -114,7 +114,7 @@ def reached_records(
     present = {
         name: value for name, value in settings.items()
         if name in (_OVER + namespace, _REACHED + namespace) or _namespace_of_ids(name) == namespace
-    }  # fmt: skip
+    }
     names = [*wanted, *(name for name in present if name not in wanted)]
     return [
         setting_record(name, wanted.get(name)) for name in names if wanted.get(name) != present.get(name)

@@ -78,7 +78,7 @@ def node_row(node: NodeInfo) -> list[Any]:
 def found_record(
     cluster_id: bytes, salt: bytes, groups: int, replicas: int, nodes: list[NodeInfo], *, together: bool,
     level: int = 1,
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes the record that founds a cluster, with ``groups`` data groups of ``replicas`` replicas each."""
     rows = [node_row(node) for node in nodes]
     extra: list[Any] = [together, level] if level > 1 else [True] if together else []
@@ -98,7 +98,7 @@ def level_record(level: int) -> bytes:
 def admit_record(
     name: str, client_address: str, peer_address: str, store_id: bytes, state: int,
     labels: Iterable[tuple[str, str]] = (),
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes the record that admits a node."""
     args = [name, client_address, peer_address, store_id, state]
     return _record(SystemOp.ADMIT, args, _labels(labels))
@@ -190,7 +190,7 @@ def revoke_record(token: str) -> bytes:
 def recover_record(
     node: NodeId, cluster_id: bytes, replicas: Mapping[GroupId, int], next_group: int, next_replica: int,
     owners: Sequence[int], epochs: Sequence[int], report: list[Any],
-) -> bytes:  # fmt: skip
+) -> bytes:
     """Encodes the record that makes a node the whole cluster, with one replica of each group."""
     numbers = [len(replicas)]
     for group, replica in replicas.items():

@@ -48,7 +48,7 @@ class NodeState:
 NODE_STATES: Final = {
     NodeState.ACTIVE: "active", NodeState.SPARE: "spare", NodeState.LEAVING: "leaving",
     NodeState.LOST: "lost",
-}  # fmt: skip
+}
 
 
 class ReplicaRole:

@@ -67,7 +67,7 @@ class Busiest:
         sampled = Sampled(
             group, record.type, record.primitive, _key(record.type, record.op, args, is_query=False),
             record.session_id, 0,
-        )  # fmt: skip
+        )
         self._add(now_us, sampled, entries * len(records) * calls)
 
     def add_query(self, now_us: int, group: GroupId, origin: Origin, asked: Query, queries: int) -> None:

@@ -33,7 +33,7 @@ CODES: Final = 256
 BOUNDS_US: Final[Sequence[int]] = (  # Compiled code would build a plain tuple anew for each use.
     250, 500, 1000, 2500, 5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
     5_000_000,
-)  # fmt: skip
+)
 """Upper bounds of the buckets for durations."""
 REFUSALS: Final = Code.SESSION_LOST
 """Codes from this one on are refusals."""
@@ -94,7 +94,7 @@ class Counts:
         "_above_us", "_answered", "_applied", "_bucket", "_clock", "_joining", "_settled", "_up_to_us",
         "busiest", "commands", "elected", "entries", "leaderships_lost", "queries", "refused", "round_us",
         "slow", "traces", "won",
-    )  # fmt: skip
+    )
 
     def __init__(self, clock: Clock | None = None, slow_ms: int = 0) -> None:
         """``clock``: None if nothing is timed. ``slow_ms``: see :class:`SlowCalls`."""
@@ -134,7 +134,7 @@ class Counts:
         return {
             "calls": sum(sum(one.outcomes) for one in calls), "slow": self.slow.count,
             "refused": sum(self.refused), "elections_won": self.elected,
-        }  # fmt: skip
+        }
 
     def applied(self, group: GroupId, entry: ProposedEntry, answers: Sequence[bytes | None]) -> None:
         """Counts the commands of an entry that this node proposed, and that was just applied."""
@@ -170,7 +170,7 @@ class Counts:
         if (
             served is not None and served.arrived_us == arrived_us and served.group == group
             and served.type == query.type
-        ):  # fmt: skip
+        ):
             served.calls += 1
             counts = served.counts
         else:
@@ -239,7 +239,7 @@ class Counts:
     def _sample(
         self, now_us: int, applied: Sequence[tuple[GroupId, ProposedEntry, CallCounts, int]],
         answered: Sequence[_Served],
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Takes one of these calls, to find out what keeps the node busy."""
         number = len(applied) + len(answered)
         at = self.busiest.draw(number)
@@ -261,7 +261,7 @@ class Counts:
         steps = (
             ("propose", entry.proposed_us), ("sync", min(entry.synced_us or committed_us, committed_us)),
             ("commit", committed_us), ("apply", now_us),
-        )  # fmt: skip
+        )
         for at, origin in enumerate(entry.origins):
             contexts = self.traces.pop(origin.connection, origin.request)
             if contexts:
@@ -269,7 +269,7 @@ class Counts:
                 self.traces.served(TracedCall(
                     contexts, command_name(entry.records[at]), group, len(entry.records), entry.arrived_us,
                     steps,
-                ))  # fmt: skip
+                ))
         return found
 
     def _trace_query(self, served: _Served, now_us: int) -> str:

@@ -48,7 +48,7 @@ class Journal:
     __slots__ = (
         "_before", "_counts", "_events", "_is_disk_full", "_next", "_refused", "_seconds", "_since_ms",
         "_slow", "_state",
-    )  # fmt: skip
+    )
 
     def __init__(self, counts: Counts, now_ms: int) -> None:
         self._counts: Final = counts
@@ -150,11 +150,11 @@ class Journal:
                 [second.number, second.span_ms, list(second.calls), second.refused]
                 for second in self._seconds if second.number > after
             ],
-        }  # fmt: skip
+        }
 
 
 def _told(now_ms: int, after: int, found: Iterable[Happening]) -> list[dict[str, Any]]:
     return [
         {"number": one.number, "ms_ago": max(0, now_ms - one.at_ms), "kind": one.kind, **one.fields}
         for one in found if one.number > after
-    ]  # fmt: skip
+    ]

@@ -68,19 +68,19 @@ class SlowCalls:
             "sync_ms": _ms(synced_us - entry.proposed_us),
             "replication_ms": _ms(committed_us - synced_us),
             "apply_ms": _ms(now_us - committed_us),
-        })  # fmt: skip
+        })
 
     def add_query(
         self, group: GroupId, asked: Query, calls: int, arrived_us: int, began_us: int, now_us: int,
         trace: str = "",
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Notes queries that were answered between ``began_us`` and ``now_us``. ``asked``: the first."""
         began_us = max(began_us, arrived_us)
         self._add(calls, now_us, trace, {
             "operation": query_name(asked), "group": int(group), "calls": calls,
             "total_ms": _ms(now_us - arrived_us), "wait_ms": _ms(began_us - arrived_us),
             "read_ms": _ms(now_us - began_us),
-        })  # fmt: skip
+        })
 
     def _add(self, calls: int, now_us: int, trace: str, line: dict[str, Any]) -> None:
         if trace:

@@ -45,7 +45,7 @@ class Traces:
             if (
                 type(item) is not list or len(item) != 2 or type(item[0]) is not int
                 or type(item[1]) is not bytes or len(item[1]) != CONTEXT_BYTES
-            ):  # fmt: skip
+            ):
                 raise malformed(FrameKind.TRACES, items)
             self.add(connection, item[0], (item[1],))
 

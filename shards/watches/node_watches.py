@@ -36,13 +36,13 @@ class NodeWatches:
     __slots__ = (
         "_asked", "_caller_of", "_connections", "_groups", "_name_of", "_next", "_noted_us", "_out", "_over",
         "_send_request", "_settings", "_ticks", "_watched", "lost", "streams",
-    )  # fmt: skip
+    )
 
     def __init__(
         self, groups: Groups, out: Outbox, settings: EngineSettings, name_of: Callable[[int], str],
         caller_of: Callable[[int], Caller], over: Callable[[], Mapping[PrimitiveId, Over]],
         send_request: SendRequest,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``over`` returns the primitives whose namespace has reached a quota."""
         self._groups: Final = groups
         self._out: Final = out
@@ -243,7 +243,7 @@ class NodeWatches:
         query = Query(
             slot, request.epoch, primitive, partition, request.type, _NO_OPERATION, Read.LINEARIZABLE, 0, [],
             b"",
-        )  # fmt: skip
+        )
         self._send_request(NodePart.WATCHES, self._next, driver.group, encode_query(query))
 
     def answered(self, origin: Origin, answer: bytes) -> None:

@@ -18,6 +18,6 @@ def test_the_blocking_classes_are_up_to_date() -> None:
 def test_the_openers_and_exports_of_all_types_are_up_to_date() -> None:
     for path, write in (
         (openers_writer.OPENERS, openers_writer.openers), (openers_writer.PACKAGE, openers_writer.package),
-    ):  # fmt: skip
+    ):
         text = path.read_text(encoding="utf-8")
         assert write(text) == text, f"the types have changed: run {COMMAND}"

@@ -32,7 +32,7 @@ def start(node: Cluster, program: str) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [sys.executable, "-W", "error", "-c", START + program], env=environment(QUORATE_URL=node.url),
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-    )  # fmt: skip
+    )
 
 
 def finish(process: subprocess.Popen[str]) -> str:
@@ -137,7 +137,7 @@ if __name__ == "__main__":
     done = subprocess.run(
         [sys.executable, program], env=environment(QUORATE_URL=node.url), capture_output=True, text=True,
         timeout=60, check=False,
-    )  # fmt: skip
+    )
     assert (done.stdout, done.stderr) == ("45\n", "")
 
 
@@ -219,7 +219,7 @@ except KeyboardInterrupt:
     print("interrupted", flush=True)
 assert visits.get() >= 0
 sys.stdin.read()
-""")  # fmt: skip
+""")
         assert process.stdout is not None
         assert process.stdout.readline() == "interrupted\n"
     grant = lock.try_acquire()
@@ -240,5 +240,5 @@ try:
     client.queue("empty").take(timeout={timeout})
 except KeyboardInterrupt:
     print("interrupted")
-"""))  # fmt: skip
+"""))
     assert output == "interrupted\n"

@@ -46,7 +46,7 @@ async def count(client: quorate.Client) -> None:
     guards: tuple[Acquirer[Any], ...] = (
         client.lock("turn"), client.locks("left", "right"), client.semaphore("seat"),
         client.read_write_lock("page").write(),
-    )  # fmt: skip
+    )
     for at in range(ROUNDS):
         if at == ROUNDS // 2:
             await reach_middle(client)
@@ -157,7 +157,7 @@ async def pay(client: quorate.Client, style: str) -> None:
             left -= (await bank.transact(
                 [Check("ann", revision=ann.revision), Check("bob", revision=bob.revision)],
                 [Put("ann", ann.value - 1), Put("bob", bob.value + 1)],
-            )).held  # fmt: skip
+            )).held
 
 
 async def sell(client: quorate.Client, style: str) -> None:

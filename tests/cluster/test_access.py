@@ -35,7 +35,7 @@ class Secured:
             ("user", "set", "root", "admin"), ("role", "set", "shop", "write", "--prefix", "shop-"),
             ("role", "set", "reader", "read", "--prefix", "shop-"), ("user", "set", "alice", "shop"),
             ("user", "set", "bob", "reader"), ("user", "set", "carol", "shop"),
-        ):  # fmt: skip
+        ):
             self.run(*words, user=None)
         for user in ("root", "alice", "bob", "carol"):
             self.run("token", "create", user, "--file", str(folder / user), user=None)
@@ -145,7 +145,7 @@ def test_who_may_read_everything_sees_the_clusters_health_and_no_session(secured
             async with (
                 secured.client("alice") as alice, secured.client("carol") as carol,
                 await alice.lock("shop-l").acquire(), trio.open_nursery() as nursery,
-            ):  # fmt: skip
+            ):
                 nursery.start_soon(carol.lock("shop-l").acquire)
                 while await alice.lock("shop-l").waiting() == 0:
                     await trio.sleep(0.01)

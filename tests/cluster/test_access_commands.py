@@ -26,7 +26,7 @@ def test_users_roles_and_tokens_are_set_listed_and_removed(run: Run, tmp_path: P
     assert [(one["role"], one["right"], one["namespace"], one["type"], one["prefix"]) for one in roles] == [
         ("admin", "admin", None, None, ""), ("shop", "write", "shop", "map", "o-"),
         ("shop", "read", "", None, ""),
-    ]  # fmt: skip
+    ]
     assert run("user", "ls", "-w", "simple")[1].splitlines()[-1].split("\t") == ["alice", "shop", "1"]
     listed = run("token", "ls", "-w", "json")[1]
     id = token.split("_")[1]

@@ -70,7 +70,7 @@ def test_a_run_with_a_killed_node_keeps_its_results(tmp_path: Path) -> None:
         "bench", "run", "--subjects", "quorate", "--workloads", "write,recovery", "--callers", "4",
         "--groups", "2", "--seconds", "1s", "--warm-up", "100ms", "--output", str(file),
         "--data", str(tmp_path), timeout=2 * GUARD_S,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stderr
     assert f"quorate: the results are in {file}" in done.stderr
     assert "write" in done.stdout

@@ -65,7 +65,7 @@ async def blocks_of(client: Client) -> list[Any]:
         await client.group("group").join("member"), await client.work_queue("tasks").take(),
         await client.kv("kv").grant(), await client.barrier("round", parties=1).enter(),
         client.map("keys").watch(),
-    ]  # fmt: skip
+    ]
 
 
 async def check_free(client: Client) -> None:
@@ -73,7 +73,7 @@ async def check_free(client: Client) -> None:
         client.lock("lock"), client.lock("again"), client.locks("a", "b"),
         client.read_write_lock("r").write(),
         client.read_write_lock("w").write(), client.semaphore("one"), client.map("keys").lock("key"),
-    ):  # fmt: skip
+    ):
         grant = await lock.try_acquire()
         assert grant is not None, lock
         await grant.release()

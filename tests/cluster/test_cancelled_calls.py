@@ -21,7 +21,7 @@ def test_cancelled_calls_leave_a_clusters_primitives_as_if_never_called(loop: st
         [sys.executable, "-m", "quorate.bench.cancellations", "--url", quorate_url, "--count", "700",
          "--loop", loop],
         cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=3 * GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     assert "nothing is left of them" in done.stdout
 
@@ -32,7 +32,7 @@ def test_nothing_that_an_interrupted_program_took_is_lost(style: str, quorate_ur
         [sys.executable, "-m", "quorate.bench.cancellations", "--url", quorate_url, "--count", "100",
          "--interrupt", style],
         cwd=ROOT, env=environment(), capture_output=True, text=True, timeout=3 * GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     assert "nothing is lost" in done.stdout
 
@@ -70,5 +70,5 @@ def test_a_signal_at_the_start_of_a_finalizer_does_not_crash_the_program() -> No
     done = subprocess.run(
         [sys.executable, "-c", IN_FINALIZERS], cwd=ROOT, env=environment(), capture_output=True, text=True,
         timeout=3 * GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stderr

@@ -93,7 +93,7 @@ def test_a_reader_that_goes_away_is_no_error(node: Node) -> None:
     done = subprocess.run(
         ["bash", "-c", f"{command} | true"], env=environment(QUORATE_URL=node.url), capture_output=True,
         timeout=GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert done.stderr == b""
 
 
@@ -152,7 +152,7 @@ def start_lock_run(
     return subprocess.Popen(
         [*COMMAND, "lock", "run", name, *options, "--", *command], stdout=subprocess.PIPE,
         stderr=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True, env=environment(QUORATE_URL=node.url),
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.long("scenarios")
@@ -276,6 +276,6 @@ def test_without_a_quorum_a_write_is_code_6_and_a_read_code_5() -> None:
         hint = "`quorate status` shows the nodes that are up"
         assert run_on(own, "counter", "add", "c", *limit("2s"))[::2] == (
             6, f"quorate: no answer within 2 s; the change may or may not have taken effect; {hint}\n"
-        )  # fmt: skip
+        )
         asked = run_on(own, "counter", "get", "c", *limit("2s"))
         assert asked == (5, "", f"quorate: no answer within 2 s; {hint}\n")

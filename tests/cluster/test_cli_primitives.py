@@ -157,7 +157,7 @@ def test_a_task_that_no_variable_can_hold_fails(run: Run, tmp_path: Path) -> Non
         ("log", "consume", "consumed", ""), ("lock", "run", "late", "--delay", "60000d", "--", "true"),
         ("work-queue", "run", "late-tasks", "--retry-in", "60000d", "--", "true"),
     ],
-)  # fmt: skip
+)
 def test_an_argument_that_a_handle_refuses_is_a_usage_error(run: Run, words: tuple[str, ...]) -> None:
     code, out, err = run(*words)
     assert (code, out) == (2, "")
@@ -191,7 +191,7 @@ def test_offering_to_a_full_queue_is_code_4(run: Run) -> None:
 def test_a_taker_waits_and_leaves_the_queue_at_its_limit(run: Run) -> None:
     assert run("queue", "take", "later", *limit("300ms")) == (
         4, "", "quorate: nothing arrived within 0.3 s\n"
-    )  # fmt: skip
+    )
     run("queue", "offer", "later", "x")
     assert run("queue", "take", "later") == (0, "x\n", "")
 
@@ -205,7 +205,7 @@ def test_an_interrupted_take_removes_nothing(
     with subprocess.Popen(
         [*COMMAND, "queue", "take", name], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         env=environment(QUORATE_URL=node.url),
-    ) as taker:  # fmt: skip
+    ) as taker:
         while run("primitive", "info", name)[0] != 0:
             assert taker.poll() is None
         taker.send_signal(number)
@@ -243,7 +243,7 @@ def test_the_leader_runs_its_command_and_is_seen_by_others(run: Run, node: Node)
     with subprocess.Popen(
         [*COMMAND, "election", "run", "e", "--data", '{"host": "h1"}', "--", "sh", "-c", command],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=environment(QUORATE_URL=node.url),
-    ) as leader:  # fmt: skip
+    ) as leader:
         assert leader.stdout is not None
         name, term = leader.stdout.readline().split()
         seen = json.loads(run("election", "leader", "e", "-w", "jsonl")[1])
@@ -260,7 +260,7 @@ def test_ending_a_leadership_stops_the_command_with_code_8(run: Run, node: Node)
         [*COMMAND, "election", "run", "ended", "--", "sh", "-c", "echo up; sleep 180"],
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         env=environment(QUORATE_URL=node.url),
-    ) as leader:  # fmt: skip
+    ) as leader:
         assert leader.stdout is not None
         assert leader.stdout.readline() == "up\n"
         candidate = json.loads(run("election", "leader", "ended", "-w", "json")[1])["candidate"]
@@ -342,7 +342,7 @@ def test_an_interrupt_ends_top_and_watches_silently(node: Node) -> None:
     with subprocess.Popen(
         [*COMMAND, "top", "-w", "jsonl"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         env=environment(QUORATE_URL=node.url),
-    ) as top:  # fmt: skip
+    ) as top:
         assert top.stdout is not None
         top.stdout.readline()
         top.send_signal(signal.SIGINT)
@@ -369,7 +369,7 @@ def test_primitives_are_listed_by_name_and_type_and_can_be_deleted(run: Run) -> 
     assert len(run("primitive", "ls", "--limit", "2", "-w", "simple")[1].splitlines()) == 2
     assert run("primitive", "ls", "--type", "nonsense")[::2] == (
         2, "quorate: there is no primitive of type 'nonsense'\n"
-    )  # fmt: skip
+    )
     assert json.loads(run("primitive", "info", "ls/m", "-w", "json")[1])["size"] == 1
     assert run("primitive", "delete", "ls/m") == (0, "", "")
     assert run("primitive", "delete", "ls/m", "--yes") == (3, "", "")
@@ -425,7 +425,7 @@ def holding(node: Node, name: str, session_timeout: str) -> Iterator[tuple[subpr
          "echo $QUORATE_SESSION; sleep 180"],
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
         env=environment(QUORATE_URL=node.url),
-    ) as holder:  # fmt: skip
+    ) as holder:
         assert holder.stdout is not None
         try:
             yield holder, holder.stdout.readline().strip()
@@ -455,7 +455,7 @@ def test_an_unknown_session_is_code_3_and_a_bad_id_code_2(run: Run) -> None:
         assert run("session", command, "0" * 31)[0] == 3
         assert run("session", command, "nonsense")[::2] == (
             2, "quorate: 'nonsense' is not a session id: expected up to 32 hexadecimal digits\n"
-        )  # fmt: skip
+        )
 
 
 def test_an_empty_beginning_of_keys_removes_nothing(run: Run) -> None:

@@ -42,7 +42,7 @@ def alone(data: Path, port: int, name: str = "n1") -> list[str]:
     return [
         "--name", name, "--data", str(data), "--listen", f"127.0.0.1:{port}", "--peer",
         f"127.0.0.1:{port + 100}", "--groups", "2",
-    ]  # fmt: skip
+    ]
 
 
 def member(
@@ -52,7 +52,7 @@ def member(
     return [
         "--name", f"n{number}", "--data", str(data / f"n{number}"), "--listen", f"127.0.0.1:{port + number}",
         "--cluster", cluster, "--groups", str(groups),
-    ]  # fmt: skip
+    ]
 
 
 @pytest.mark.long("scenarios", but_first=True)

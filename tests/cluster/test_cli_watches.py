@@ -25,7 +25,7 @@ class Follower:
         self.process = subprocess.Popen(
             [*COMMAND, *arguments, "-w", "jsonl"], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
             env=environment(QUORATE_URL=node.url),
-        )  # fmt: skip
+        )
 
     def line(self) -> dict[str, Any]:
         """Waits for the next line."""
@@ -74,7 +74,7 @@ def test_a_watch_prints_changes_in_order_and_continues_from_its_position(
     events = [watch.line() for _ in range(3)]
     assert [(one["kind"], one["value"], one["previous"]) for one in events] == [
         ("put", 1, None), ("put", [2], 1), ("removed", None, [2])
-    ]  # fmt: skip
+    ]
     assert events[0]["revision"] < events[1]["revision"] < events[2]["revision"]
     code, said = watch.end()
     assert code == 130
@@ -111,7 +111,7 @@ def test_a_watch_filters_by_key_or_prefix(run: Run) -> None:
         (("value", "set", "wv", "7"), ("value", "watch", "wv"), ("listed", None, 7)),
         (("queue", "offer", "wq", "job"), ("queue", "watch", "wq"), ("listed", 0, "job")),
     ],
-)  # fmt: skip
+)
 def test_other_types_are_watched_too(
     run: Run, change: tuple[str, ...], watch: tuple[str, ...], event: tuple[str, Any, Any]
 ) -> None:

@@ -63,7 +63,7 @@ def test_its_last_line_adds_a_node_which_returns_with_the_others(tmp_path: Path)
         added = subprocess.Popen(
             f"exec {command} --until-eof --log-level error", shell=True, cwd="/", env=environment(),
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
-        )  # fmt: skip
+        )
         with added:
             assert added.stdout is not None
             assert added.stdout.readline() == f"ready: 127.0.0.1:{dev.port + 1}\n"

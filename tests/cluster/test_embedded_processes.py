@@ -43,7 +43,7 @@ class Writer:
         self.process = subprocess.Popen(
             [sys.executable, "-W", "error", "-c", WRITER, str(directory)], stdout=subprocess.PIPE, text=True,
             env=environment(),
-        )  # fmt: skip
+        )
         assert self.process.stdout is not None
         self.lines = self.process.stdout
         begun = self.lines.readline().split()

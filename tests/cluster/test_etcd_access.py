@@ -43,14 +43,14 @@ class Secured:
              "--etcd", self.address, "--audit", str(self.audit), f"--tls-cert={self.certs / 'n1.crt'}",
              f"--tls-key={self.certs / 'n1.key'}", f"--tls-ca={self.certs / 'ca.crt'}"],
             folder / "n1.log",
-        )  # fmt: skip
+        )
 
     def prepare(self) -> None:
         self.node.wait_until_ready()
         for command in (
             "role set team write --type etcd", "role set viewers read --type etcd", "user set root admin",
             "user set writer team", "user set reader viewers", "access on",
-        ):  # fmt: skip
+        ):
             self.run(command)
 
     def run(self, command: str) -> str:

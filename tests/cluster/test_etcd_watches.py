@@ -76,7 +76,7 @@ def test_each_key_of_a_large_removal_has_one_event_whatever_earlier_steps_did(no
                 {"request_delete_range": {"key": keys[5]}}, {"request_put": {"key": b"z/new"}},
                 {"request_delete_range": {"key": b"z/", "range_end": keys[300]}},
                 {"request_delete_range": {"key": b"z/", "range_end": b"\x00"}},
-            ])  # fmt: skip
+            ])
             client.ask("Put", key=keys[7])
             expected = [keys[5], b"z/new", *keys[:5], *keys[6:], b"z/new", keys[7]]
             assert [event["kv"]["key"] for event in islice(events, len(expected))] == expected

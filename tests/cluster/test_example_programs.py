@@ -38,7 +38,7 @@ class Example:
         self.process = subprocess.Popen(
             [sys.executable, str(ROOT / "examples" / f"{name}.py"), "--url", url, *rest],
             stdout=subprocess.PIPE, env=environment(),
-        )  # fmt: skip
+        )
         self._output = b""
 
     def line(self, seconds: float = GUARD_S) -> str:
@@ -212,7 +212,7 @@ def test_no_second_has_more_than_five_calls_of_two_programs(quorate_url: str) ->
         example(quorate_url, "rate_limit", "--calls", "6") as two,
     ):
         begun = sorted(datetime.strptime(running.line().split()[0], "%H:%M:%S.%f")
-                       for running in (one, two) for _ in range(6))  # fmt: skip
+                       for running in (one, two) for _ in range(6))
     assert all(later - early >= timedelta(seconds=1) for early, later in zip(begun, begun[5:], strict=False))
 
 
@@ -223,7 +223,7 @@ def test_one_of_two_processes_computes_a_result_that_both_share(quorate_url: str
             stdout=subprocess.PIPE, env=environment(QUORATE_URL=quorate_url),
         )
         for _ in range(2)
-    ]  # fmt: skip
+    ]
     said = [program.communicate(timeout=GUARD_S)[0].splitlines() for program in programs]
     assert sorted(map(len, said)) == [1, 2]
     assert len({lines[-1] for lines in said}) == 1
@@ -320,7 +320,7 @@ def test_all_see_the_bids_of_an_auction(monkeypatch: pytest.MonkeyPatch, tmp_pat
         for who, amount, answer in (
             ("ann", "10", "yours is the highest bid"), ("bob", "9", "somebody has bid more: ann 10"),
             ("bob", "12", "yours is the highest bid"),
-        ):  # fmt: skip
+        ):
             with example(cluster.url, "auction", "bid", "lamp", who, amount) as bidder:
                 assert bidder.line() == answer
         assert [follower.line() for _ in range(2)] == ["lamp: ann bids 10", "lamp: bob bids 12"]
@@ -351,7 +351,7 @@ class Server:
             self.process = subprocess.Popen(
                 [sys.executable, "-m", *command], stdout=output, stderr=output,
                 env=environment(QUORATE_URL=url), start_new_session=True,
-            )  # fmt: skip
+            )
 
     def ask(self, method: str, path: str) -> tuple[int, Any]:
         """Sends a request. Returns the status and the content of the answer."""
@@ -469,7 +469,7 @@ def test_each_file_is_counted_once_though_workers_are_killed_and_interrupted(
             [sys.executable, str(ROOT / "examples" / "worker_pool.py"), *files, pipe], text=True,
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment(QUORATE_URL=quorate_url),
             start_new_session=True,
-        )  # fmt: skip
+        )
 
     with start() as program:
         assert program.stdout is not None

@@ -72,7 +72,7 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
     node = NodeProcess(
         ["--name", "n1", "--data", str(disk / "n1"), "--listen", f"127.0.0.1:{port}", "--groups", "2",
          "--admin", f"127.0.0.1:{port + 1}"], tmp_path / "err",
-    )  # fmt: skip
+    )
 
     async def run() -> None:
         async with quorate.connect(f"quorate://127.0.0.1:{port}") as client:
@@ -93,7 +93,7 @@ def test_a_node_with_a_full_disk_serves_reads_and_takes_data_again_when_there_is
                 # A program that starts now creates names that exist, and needs a lock that does not.
                 async with (
                     quorate.connect(f"quorate://127.0.0.1:{port}") as other, other.lock("cleaning")
-                ):  # fmt: skip
+                ):
                     assert await other.map("users").remove("dave")
                     await other.log("events").save("reader", 2)
             assert "[!] disk: it is full" in ready_text(port + 1)
@@ -173,7 +173,7 @@ def test_other_nodes_take_over_when_a_disk_is_full(disks: list[Path], tmp_path: 
              "--cluster", cluster, "--groups", "6"], tmp_path / f"{at}.err",
         )
         for at, disk in enumerate(disks)
-    ]  # fmt: skip
+    ]
     written: dict[int, int] = {}
 
     values = itertools.count()

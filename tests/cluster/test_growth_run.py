@@ -24,7 +24,7 @@ SMALL = [
     "--compaction-keys", "500", "--idle-seconds", "0.1", "--idle-groups", "2", "--groups", "2",
     "--nodes", "1", "--percent", "50", "--missed", "300,4000,100,1", "--scales", "0.0001",
     "--only", ",".join(SECTIONS),
-]  # fmt: skip
+]
 
 
 @pytest.fixture(scope="module")

@@ -36,12 +36,12 @@ class Job:
     def __init__(
         self, node: Node, name: str, script: str, *options: str, before: tuple[str, ...] = (),
         kind: str = "lock",
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.process = subprocess.Popen(
             [*before, *COMMAND, kind, "run", name, *options, "--", "sh", "-c", script],
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
             env=environment(QUORATE_URL=node.url), start_new_session=True,
-        )  # fmt: skip
+        )
 
     def line(self) -> str:
         """Waits for the next line of standard output."""
@@ -163,7 +163,7 @@ def test_what_was_taken_but_cannot_be_printed_is_in_the_error(node: Node, run: R
         done = subprocess.run(
             [*COMMAND, "queue", "poll", "unprinted"], env=environment(QUORATE_URL=node.url), stdout=full,
             stderr=subprocess.PIPE, text=True, check=False,
-        )  # fmt: skip
+        )
     assert done.returncode == 1 and '"value": "an element"' in done.stderr
 
 
@@ -252,7 +252,7 @@ class Terminal:
             ["setsid", "--ctty", "bash", "--norc", "--noediting", "-i"],
             stdin=screen, stdout=screen, stderr=screen,
             env=environment(QUORATE_URL=node.url, PS1="$ ", Q=" ".join(COMMAND), UP=UP_ALONE),
-        )  # fmt: skip
+        )
         os.close(screen)
         self._shown = ""
 

@@ -67,7 +67,7 @@ async def until(holds: Callable[[], bool], what: Callable[[], object] = lambda: 
 async def controlled(
     api: FakeKubernetes, addresses: Callable[[Any], list[str]], *, everywhere: bool = False,
     tls: Tls = _NO_TLS,
-) -> AsyncIterator[Controller]:  # fmt: skip
+) -> AsyncIterator[Controller]:
     controller = Controller(
         Api(api.url), NAMESPACE, "quorate:test", tls, everywhere=everywhere, addresses=addresses
     )
@@ -185,7 +185,7 @@ async def test_a_fault_of_one_resource_is_reported_there_and_harms_no_other(
         create(api, "Backup", "now", cluster="shop")
         api.put(path("statefulsets", "odd"), {"metadata": {"ownerReferences": [{
             "apiVersion": VERSION, "kind": "Cluster", "name": "odd", "uid": "former",
-        }]}})  # fmt: skip
+        }]}})
         job = path("jobs", "now-backup", "apis/batch/v1")
         missing = Tls(tmp_path / "ca.crt", tmp_path / "tls.crt", tmp_path / "tls.key")
         async with controlled(api, lambda cluster: [address], tls=missing):
@@ -196,7 +196,7 @@ async def test_a_fault_of_one_resource_is_reported_there_and_harms_no_other(
                 await until(
                     lambda kind=kind, name=name:
                     "ca.crt" in condition(api, kind, name, "Ready").get("message", "")
-                )  # fmt: skip
+                )
             assert api.has(path("statefulsets", "secured"))
             await until(lambda: "KeyError" in condition(api, "clusters", "odd", "Ready").get("message", ""))
             create(api, "Cluster", "late", allowPlaintext=True)
@@ -226,7 +226,7 @@ async def test_the_controller_leaves_alone_what_helm_manages(monkeypatch: pytest
         body = {
             "apiVersion": "apps/v1", "kind": "StatefulSet", "spec": {"replicas": 5},
             "metadata": {"name": "shop", "labels": {"app.kubernetes.io/managed-by": "Helm"}},
-        }  # fmt: skip
+        }
         before = api.put(path("statefulsets", "shop"), body)
         create(api, "Cluster", "shop", allowPlaintext=True)
         async with controlled(api, lambda cluster: [address]):

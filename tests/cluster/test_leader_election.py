@@ -34,7 +34,7 @@ class Contender:
         self.process = subprocess.Popen(
             [sys.executable, str(ROOT / "examples/leader_election.py"), *arguments], stdout=subprocess.PIPE,
             text=True, env=environment(),
-        )  # fmt: skip
+        )
         self._said = said
         self._reader = threading.Thread(target=self._read)
         self._reader.start()

@@ -29,7 +29,7 @@ def word_list(path: Path) -> None:
     alphabets = [
         "abcdefghijklmnopqrstuvwxyz'", "àéîõüçñåøß ",
         "абвгдежзиклмн", "αβγδεζηθ-", "日月火水木金土", "🦀🐍é\t",
-    ]  # fmt: skip
+    ]
     lines = {"naïve", unicodedata.normalize("NFD", "naïve"), " ", "'", "a" * 1024}
     while len(lines) < LINES:
         alphabet = alphabets[0] if dice.random() < 0.8 else dice.choice(alphabets)
@@ -54,7 +54,7 @@ def test_no_line_is_lost_when_a_node_is_killed_during_the_load(tmp_path: Path) -
             [sys.executable, str(ROOT / "examples" / "load_words.py"), str(tmp_path / "words"), "--verify"],
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             env=environment(QUORATE_URL=running.url),
-        ) as example:  # fmt: skip
+        ) as example:
             try:
                 trio.run(loaded, running.url, LINES // 5)
                 node.kill()

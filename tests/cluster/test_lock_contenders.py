@@ -50,7 +50,7 @@ class Contenders:
         self._command = [
             sys.executable, "-m", "tests.cluster.contender", url, str(TASKS), str(self._journal),
             str(directory / "store"),
-        ]  # fmt: skip
+        ]
         self._tail = self._journal.open("rb")
         self._errors = (directory / "errors").open("w+")
         self._part = b""

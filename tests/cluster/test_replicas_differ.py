@@ -46,7 +46,7 @@ class Nodes:
                 advertise=("127.0.0.1", self.port + at), cluster=cluster, groups=1, engine=OFTEN,
                 admin=("127.0.0.1", self.port + 50 + at), owns_process=False,
             ) for at, name in enumerate(NAMES)
-        }  # fmt: skip
+        }
 
     async def start(self, name: str) -> None:
         """Starts a node, and waits until it serves."""
@@ -80,7 +80,7 @@ class Nodes:
             found = tuple(
                 line for _, page in pages for line in page.splitlines()
                 if line.startswith("quorate_replicas_differ")
-            )  # fmt: skip
+            )
 
 
 @asynccontextmanager

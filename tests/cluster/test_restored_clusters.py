@@ -23,7 +23,7 @@ def serve(data: Path, port: int, *more: str) -> NodeProcess:
     node = NodeProcess(
         ["--name", "n1", "--data", str(data), "--listen", f"127.0.0.1:{port}", *more],
         data.with_suffix(".err"),
-    )  # fmt: skip
+    )
     node.wait_until_ready()
     return node
 

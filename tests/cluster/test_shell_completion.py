@@ -60,13 +60,13 @@ class Shell:
             "PATH": f"{folder}:{os.environ['PATH']}", "QUORATE_URL": node.url, "HOME": str(folder),
             "QUORATE_COMPLETION_TIMEOUT": f"{GUARD_S}s", "TERM": "xterm", "LC_ALL": "C.UTF-8",
             "XDG_CONFIG_HOME": str(folder),
-        }  # fmt: skip
+        }
         self._terminal, inner = pty.openpty()
         self._process = subprocess.Popen(
             [sys.executable, "-c", _TAKE_TERMINAL, *_START[name]],
             stdin=inner, stdout=inner, stderr=inner, cwd=folder, env=environment(**more),
             start_new_session=True,
-        )  # fmt: skip
+        )
         os.close(inner)
         self.shown = b""
         self.type(f"{_LOAD[name]}; quorate loaded\r")
@@ -116,7 +116,7 @@ def test_a_shell_completes_and_quotes_every_name(shell: Callable[[str], Shell], 
     opened = shell(name)
     assert opened.type("quorate map ge\tap\tkey --write=jsonl\r") == [
         "map", "get", "app:users", "key", "--write=jsonl",
-    ]  # fmt: skip
+    ]
     assert opened.type("quorate map get zo\tkey\r") == ["map", "get", HOSTILE, "key"]
     assert opened.type("quorate member remove n\t--canc\t\r") == ["member", "remove", "n1", "--cancel"]
     if name != "fish":  # fish closes the quote only when one types on.

@@ -146,7 +146,7 @@ def test_steps_come_from_files_and_standard_input_and_errors_name_the_line(
         (b"", "has no steps"), (b"map put users zo\xeb 1", "byte 16 is not UTF-8"),
         (b"counter add stock 1\nmap items users", "line 2) cannot be a step"),
         (b"map put users bob " + b"x" * (2 << 20), "line 1)"),
-    ]:  # fmt: skip
+    ]:
         file.write_bytes(content)
         code, _, errors = run("transact", *shop, f"@{file}")
         assert code == 2 and text in errors and len(errors) < 1000, text
@@ -168,7 +168,7 @@ def test_the_command_line_changes_all_or_nothing(run) -> None:
         ("map items sold", "page by page"), ("counter add stock x", "'counter add stock x'"),
         ("counter", "as one argument"), ("map put sold 'open", "closing quotation"), ("map sell", "put, get"),
         ("counter get stock --url quorate://127.0.0.1:1", "global options"),
-    ]:  # fmt: skip
+    ]:
         code, _, errors = run("transact", *shop, *sell, wrong)
         assert code == 2 and text in errors, wrong
     assert run(*shop, "counter", "get", "stock")[:2] == (0, "-1\n")

@@ -36,7 +36,7 @@ def count(client: quorate.blocking.Client) -> None:
     guards: tuple[remote.Acquirer[Any], ...] = (
         client.lock("turn"), client.locks("right", "left"), client.semaphore("seat"),
         client.read_write_lock("page").write(),
-    )  # fmt: skip
+    )
     for at in range(ROUNDS):
         if at == ROUNDS // 2:
             reach_middle(client)

@@ -97,7 +97,7 @@ class Arguments:
         for at, argument in enumerate(operation.arguments[:count]):
             if isinstance(argument, Number) and flags is not None and (
                 (argument.only_with and not flags & argument.only_with) or argument.not_with & flags
-            ):  # fmt: skip
+            ):
                 args[at] = 0
         if operation.each:
             for _ in range(choose.randint(operation.least, min(operation.most, operation.least + 3))):

@@ -88,7 +88,7 @@ class Entries:
         code, revision, result = self._apply(encode_command(Command(
             session.id, session.number, SlotId(slot), 1, sequence, max(0, sequence - keep), primitive, 0,
             type_, op, (), args, body,
-        )))  # fmt: skip
+        )))
         if code == Code.SESSION_LOST:
             self.sessions.remove(session)
         return code, revision, result
@@ -208,11 +208,11 @@ class Entries:
     def _batch(
         self, session: Session, primitive: PrimitiveId, type_: int, op: int,
         calls: list[tuple[list[Any], bytes]],
-    ) -> None:  # fmt: skip
+    ) -> None:
         slot = SLOTS[0]
         first = session.sequences.get(slot, 0) + 1
         session.sequences[slot] = first + len(calls) - 1
         self._apply(encode_batch(CommandBatch(
             session.id, session.number, SlotId(slot), 1, first, 0, primitive, 0, type_, op, (),
             [args for args, _ in calls], [body for _, body in calls],
-        )))  # fmt: skip
+        )))

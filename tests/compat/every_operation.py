@@ -76,7 +76,7 @@ class EveryOperation:
     async def _call(
         self, ref: Reference, op: int, operation: Operation, args: list[object], body: bytes,
         arguments: Arguments,
-    ) -> bool:  # fmt: skip
+    ) -> bool:
         """Returns False if the cluster's level is too low."""
         key = args[operation.key_at] if ref.partitions and 0 <= operation.key_at < len(args) else None
         if operation.key_step and ref.partitions:

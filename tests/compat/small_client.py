@@ -156,7 +156,7 @@ class SmallClient:
     def command(
         self, slot: int, primitive: tuple[int, int], partition: int, type: int, op: int, args: list[Any],
         body: bytes = b"",
-    ) -> tuple[int, bytes]:  # fmt: skip
+    ) -> tuple[int, bytes]:
         """Executes a command exactly once, and returns its code and result."""
         group = self.owners[slot]
         if group not in self.sessions:
@@ -171,7 +171,7 @@ class SmallClient:
             head = struct.pack(
                 ">B16sQHIQQHQHBBHH", 1, self.session_id, self.sessions[group], slot, self.epochs[slot],
                 sequence, sequence - 1, *primitive, partition, type, op, 0, len(arguments),
-            )  # fmt: skip
+            )
             return head + arguments + body
 
         code, revision, result = self.ask(group, record(type, op, args, body))

@@ -40,7 +40,7 @@ async def check(client: quorate.Client) -> None:
     assert await etcd.history() == (3, 8)
     assert [entry async for entry in etcd.range()] == [
         (b"member", b"\xff", 4, 4, 1, LEASE), (b"mode", b"blue", 3, 2, 2, 0),
-    ]  # fmt: skip
+    ]
     assert [entry.key async for entry in etcd.range(prefix="many/", revision=7)] == MANY
     async with etcd.watch(revision=3) as events:
         told = [await anext(events) for _ in range(1 + 2 * len(MANY))]

@@ -34,7 +34,7 @@ def use_every_handle(what: str, url: str, code: Path) -> None:
     done = subprocess.run(
         [sys.executable, "-P", str(PROGRAM), what, url], env=environment(PYTHONPATH=str(code)),
         capture_output=True, text=True, timeout=GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert (done.returncode, done.stderr) == (0, "")
 
 
@@ -49,7 +49,7 @@ def test_todays_client_and_command_line_work_at_a_former_node(tmp_path: Path, fo
     node = NodeProcess(
         ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", f"127.0.0.1:{port}", "--groups", "2",
          "--peer", f"127.0.0.1:{port + 100}"], tmp_path / "errors", code=former,
-    )  # fmt: skip
+    )
     try:
         node.wait_until_ready()
         url = f"quorate://127.0.0.1:{port}"
@@ -74,7 +74,7 @@ def test_a_node_serves_clients_of_etcd_once_its_cluster_is_upgraded(tmp_path: Pa
     port = free_port(1)
     url, address = f"quorate://127.0.0.1:{port}", f"127.0.0.1:{port + 20}"
     common = ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", f"127.0.0.1:{port}",
-              "--peer", f"127.0.0.1:{port + 100}"]  # fmt: skip
+              "--peer", f"127.0.0.1:{port + 100}"]
     node = NodeProcess([*common, "--groups", "2"], tmp_path / "errors", code=former)
     try:
         node.wait_until_ready()
@@ -101,7 +101,7 @@ async def use_what_came_later(url: str) -> None:
         for call in (
             partial(client.work_queue("jobs").submit, "job"), client.semaphore("later", permits=1).acquire,
             client.lock("delayed", delay=1.0).acquire,
-        ):  # fmt: skip
+        ):
             with pytest.raises(UpgradeNeeded, match=r"older release.*quorate cluster upgrade"):
                 await call()
 

@@ -36,7 +36,7 @@ def test_entries_of_an_earlier_release_do_what_they_did_there(releases: list[Pat
             [sys.executable, "-P", str(ROOT / "tests" / "compat" / "apply_entries.py")],
             input=pickle.dumps(made.entries), capture_output=True, check=True,
             env=environment(PYTHONPATH=str(code)),
-        )  # fmt: skip
+        )
         for entry, now, then in zip(made.entries, made.outcomes, pickle.loads(done.stdout), strict=True):
             assert now == tuple(then), f"seed {seed}: {decode_record(decode_entry(entry)[1][0])}"
 

@@ -168,7 +168,7 @@ def test_a_cluster_is_upgraded_under_load_and_can_go_back_until_its_level_is_rai
             ["--name", "n4", "--data", str(tmp_path / "n4"), "--listen", f"127.0.0.1:{cluster.port + 3}",
              "--peer", f"127.0.0.1:{cluster.port + 103}", "--join", f"127.0.0.1:{cluster.port + 100}"],
             tmp_path / "n4.err",
-        )  # fmt: skip
+        )
         try:
             joiner.wait_until_ready()
         finally:

@@ -84,11 +84,11 @@ VALUES: Final = (
     float("inf"), float("nan"), "", "Zoë", b"", b"\x00\xff", [], [1, [2]], {}, {"b": 1, "a": {"c": None}},
     datetime(2026, 2, 3, 4, 5, 6, tzinfo=UTC), datetime(2026, 2, 3, 4, 5, 6, 789000, tzinfo=UTC),
     datetime(2026, 2, 3, 4, 5, 6, tzinfo=timezone(timedelta(hours=-3, minutes=-30))),
-)  # fmt: skip
+)
 NAMES: Final = (
     ("", "users"), ("shop", "users"), ("", "Zoë"), ("", unicodedata.normalize("NFD", "Zoë")),
     ("東京", "列車"),
-)  # fmt: skip
+)
 
 
 def _command(
@@ -113,7 +113,7 @@ EXCEPTED: Final = PUT._replace(sequence=9, acknowledged=8, exceptions=(4, 6))
 BATCH: Final = CommandBatch(
     *PUT._replace(sequence=3, acknowledged=2)[:-2], args=[[ALICE], [encode_key("bob")]],
     bodies=[encode_value({"age": 4}), encode_value({"age": 5})],
-)  # fmt: skip
+)
 FOLLOWING: Final = Register(SESSION_ID, FOLLOWS_MOVES | 1, 10_000)
 STALE: Final = GET._replace(read=Read.STALE, bound=500)
 
@@ -155,7 +155,7 @@ MAP: Final = ShardMap(
      for n in (1, 2)},
     {GroupId(g): GroupInfo(GroupId(g), ((1, NodeId(1)), (2, NodeId(2)))) for g in (0, GROUP)},
     [GROUP] * SLOTS, [1] * SLOTS, {GroupId(0): NodeId(1), GroupId(GROUP): NodeId(2)},
-)  # fmt: skip
+)
 EVENT: Final = encode_event(19, 0, 1, ALICE, PUT.body)
 REMOVAL: Final = encode_event(22, 1, 2, ALICE, b"", PUT.body)
 
@@ -274,7 +274,7 @@ def vectors() -> dict[str, Any]:
             "leaders": list(MAP.leaders.items()), "owner of every slot": GROUP, "epoch of every slot": 1,
         },
         "frames": {name: _frame(data) for name, data in FRAMES.items()},
-    }  # fmt: skip
+    }
 
 
 def text() -> str:

@@ -60,13 +60,13 @@ def run(copy: Path, *command: str) -> None:
     done = subprocess.run(
         [sys.executable, *command], cwd=copy, env={**os.environ, "PYTHONPATH": str(copy)},
         capture_output=True, text=True, timeout=2 * GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_the_type_lacks_nothing(copy: Path) -> None:
     run(copy, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/unit/primitives/test_registry.py",
-        "tests/docs/test_protocol_vectors.py", "-k", "every")  # fmt: skip
+        "tests/docs/test_protocol_vectors.py", "-k", "every")
 
 
 @pytest.mark.cluster

@@ -71,5 +71,5 @@ def test_each_column_of_the_styles_is_a_program(quorate_url: str, style: str) ->
         [sys.executable, "-W", "error", "-c", "\n".join([*head, *body, start])],
         env=environment(QUORATE_URL=quorate_url), capture_output=True, text=True, timeout=GUARD_S,
         check=False,
-    )  # fmt: skip
+    )
     assert (done.returncode, done.stdout) == (0, "3\n"), done.stderr

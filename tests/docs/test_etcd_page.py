@@ -65,7 +65,7 @@ def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
         marks=() if found[1] in QUICK_PROGRAMS else pytest.mark.long("scenarios"),
     )
     for found in BLOCKS.finditer(PAGE)
-])  # fmt: skip
+])
 def test_the_commands_do_what_the_page_shows(reader: Reader, programs: str, block: str) -> None:
     missing = [program for program in programs.split() if shutil.which(program) is None]
     if missing:

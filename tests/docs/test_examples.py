@@ -117,7 +117,7 @@ def test_example_does_what_it_shows(
     done = subprocess.run(
         ["bash", "-c", f"exec 2>&1\n{script}"], cwd=directory, env=env, capture_output=True, text=True,
         timeout=2 * GUARD_S, check=False, stdin=subprocess.DEVNULL,
-    )  # fmt: skip
+    )
     outputs = done.stdout.split(f"{MARK}\n")
     for (command, shown), seen in zip(steps, outputs, strict=False):
         assert matches(shown, seen), f"{command}shows\n{shown}but printed\n{seen}"

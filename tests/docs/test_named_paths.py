@@ -15,7 +15,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
 FOLDERS = (
     "bench", "docs", "examples", "ops", "primitives", "quorate", "raftgroup", "router", "shards", "tests",
-)  # fmt: skip
+)
 CODE = re.compile(r"^```.*?^```|`[^`\n]+`", re.MULTILINE | re.DOTALL)
 PATH = re.compile(rf"(?<![\w./-])(?:{'|'.join(FOLDERS)})/[\w./-]*")
 SOURCE = re.compile(r"(?<![\w./-])\w+\.py\b")

@@ -50,7 +50,7 @@ class Shell:
         self.process = subprocess.Popen(
             ["timeout", str(limit_s), "bash", "-s"], cwd=directory, env=env, stdin=subprocess.PIPE,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, start_new_session=True,
-        )  # fmt: skip
+        )
 
     def run(self, command: str) -> str:
         """Runs a command, and returns what it prints."""

@@ -29,7 +29,7 @@ def run(directory: Path, *command: str, url: str = "") -> str:
     done = subprocess.run(
         [sys.executable, *command], cwd=directory, env=environment(QUORATE_URL=url),
         capture_output=True, text=True, timeout=GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 

@@ -71,5 +71,5 @@ def test_alertmanager_sends_critical_alerts_to_the_person_on_call() -> None:
             ["amtool", "config", "routes", "test", f"--config.file={RULES.with_name('alertmanager.yaml')}",
              f"severity={severity}"],
             capture_output=True, text=True, check=False,
-        )  # fmt: skip
+        )
         assert (done.returncode, done.stdout.strip()) == (0, receiver), done.stderr

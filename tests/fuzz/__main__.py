@@ -90,7 +90,7 @@ def _run(name: str, seconds: int, keep: int, examples: Sequence[bytes], kept: Pa
         code = subprocess.call([
             again, f"-max_total_time={seconds}", f"-artifact_prefix={failed}", "-print_final_stats=1",
             *limits, str(grown), *folders,
-        ])  # fmt: skip
+        ])
         if code:
             print(f"{name}: an input fails; it is in {failed}*, and keeps failing until it is mended")
             return 1

@@ -61,7 +61,7 @@ class Asking(Stage):
             request: decode_answer(answer)
             for frame in self.received if frame[4] == FrameKind.ANSWERS
             for request, answer in decode_answers(frame[HEADER_BYTES:])
-        }  # fmt: skip
+        }
 
     def ask(self, records: Sequence[bytes]) -> list[Answer]:
         """Sends records in one frame, and returns all answers."""
@@ -102,18 +102,18 @@ class Asking(Stage):
     def next(
         self, primitive: PrimitiveId, type_: int, op: int, args: list[Any], body: bytes = b"", *,
         slot: SlotId | None = None,
-    ) -> Command:  # fmt: skip
+    ) -> Command:
         """Makes the session's next command without counting it. Its slot is the primitive's unless given."""
         slot = primitive.slot if slot is None else slot
         last = self.last[slot]
         return Command(
             ID, self.session, slot, 1, last + 1, last, primitive, 0, type_, op, (), args, body
-        )  # fmt: skip
+        )
 
     def command(
         self, primitive: PrimitiveId, type_: int, op: int, args: list[Any], body: bytes = b"", *,
         slot: SlotId | None = None,
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         """Encodes the session's next command, and counts it."""
         command = self.next(primitive, type_, op, args, body, slot=slot)
         self.last[command.slot] += 1

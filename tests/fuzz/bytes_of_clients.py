@@ -77,7 +77,7 @@ def _bodies(data: bytes, decode: Callable[[bytes], Any]) -> Any:
 @target(
     "client-frames", "frames of the client protocol, their envelopes, operations and answers",
     (_HELLO, _WELCOME, _OPS + _ANSWERS, encode_refused("protocol", "no"), _BATCH_ANSWERS),
-)  # fmt: skip
+)
 def client_frames(data: bytes) -> None:
     """The frames do not depend on the pieces in which a stream arrives, and encode to the same bytes."""
     whole = _frames(data, len(data) or 1)
@@ -135,7 +135,7 @@ def _frames(data: bytes, piece: int) -> tuple[list[tuple[int, bytes]], bool]:
         b"\x00" + _HELLO + _OPS, b"\x01" + _WELCOME + _ANSWERS, b"\x01" + encode_refused("x", "y"),
         b"\x00" + _HELLO + encode_control(FrameKind.KEEPALIVE, [1, b"s" * 16, [[1, 2]]]),
     ),
-)  # fmt: skip
+)
 def connection(data: bytes) -> None:
     """A connection returns only permitted frames, or a ProtocolError closes it."""
     if not data:
@@ -186,7 +186,7 @@ _CONTROLS: Final = (
     (decode_unwatch, lambda found: encode_control(FrameKind.UNWATCH, [found])),
     (decode_watching, lambda found: encode_control(FrameKind.WATCHING, list(found))),
     (decode_watch_ended, lambda found: encode_control(FrameKind.WATCH_ENDED, list(found))),
-)  # fmt: skip
+)
 
 
 @target(
@@ -200,7 +200,7 @@ _CONTROLS: Final = (
             encode_control(FrameKind.WATCH_ENDED, [7, 1, "gone"]),
         )),
     ),
-)  # fmt: skip
+)
 def watch_frames(data: bytes) -> None:
     """Decoded frames survive encoding and decoding."""
     for decode, encode in _CONTROLS:

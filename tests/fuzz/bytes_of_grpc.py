@@ -28,7 +28,7 @@ _FIELDS: Final = [
     (b":method", b"POST"), (b":scheme", b"http"), (b":path", b"/etcdserverpb.KV/Range"),
     (b":authority", b"127.0.0.1:2379"), (b"content-type", b"application/grpc"), (b"te", b"trailers"),
     (b"grpc-timeout", b"4999812u"),
-]  # fmt: skip
+]
 _ENCODER: Final = hpack.Encoder()
 _FIRST: Final = _ENCODER.encode(_FIELDS)
 _LATER: Final = _ENCODER.encode(_FIELDS)
@@ -61,7 +61,7 @@ def grpc_headers(data: bytes) -> None:
         frame(SETTINGS, ACK, 0, b"") + frame(PING, 0, 0, bytes(8)) + frame(HEADERS, 0, 1, _FIRST[:9])
         + frame(9, END_HEADERS, 1, _FIRST[9:]),
     ),
-)  # fmt: skip
+)
 def grpc(data: bytes) -> None:
     """Calls do not depend on the pieces in which a stream arrives, and all that was answered is sent."""
     whole, piecemeal = _received(data, len(data) or 1), _received(data, 1 + len(data) % 7)

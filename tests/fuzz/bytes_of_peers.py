@@ -70,7 +70,7 @@ _APPEND: Final = Message(
     entries=[
         Entry(Term(3), Index(8), EntryKind.NORMAL, b"data"), Entry(Term(3), Index(9), EntryKind.EMPTY, b""),
     ],
-)  # fmt: skip
+)
 _BEAT: Final = Message(MessageKind.HEARTBEAT, ReplicaId(1), ReplicaId(2), Term(3), commit=Index(5), clock=99)
 _PART: Final = Message(
     MessageKind.SNAPSHOT, ReplicaId(1), ReplicaId(2), Term(3), index=Index(7), log_term=Term(2), context=5
@@ -84,7 +84,7 @@ _PART: Final = Message(
         encode_forward_section(3, 4, GroupId(1), b"record") + encode_answer_section(-3, 4, b"answer"),
         encode_read_ask(GroupId(1), 5) + encode_read_reply(GroupId(1), 5, Index(9)),
     ),
-)  # fmt: skip
+)
 def peer_sections(data: bytes) -> None:
     """Each section gives a ProtocolError, or encodes to the same bytes."""
     found = read(lambda body: list(sections(body)), data, ProtocolError)
@@ -104,7 +104,7 @@ def _simple(part: bytes) -> None:
     pairs: tuple[tuple[Any, Any], ...] = (
         (decode_forward_section, encode_forward_section), (decode_answer_section, encode_answer_section),
         (decode_read_ask, encode_read_ask), (decode_read_reply, encode_read_reply),
-    )  # fmt: skip
+    )
     for decode, encode in pairs:
         found = read(decode, part, ProtocolError)
         if found is not None:
@@ -122,7 +122,7 @@ def _simple(part: bytes) -> None:
         encode_reply(Reply(GroupId(1), ReplicaId(2), 5, 2, 0, "no"))[_AT:], encode_head(_MEMBERS),
         encode_head(_MEMBERS, 9),
     ),
-)  # fmt: skip
+)
 def snapshot_parts(data: bytes) -> None:
     """Each part is decoded, or gives a ProtocolError (an answer's text a ValueError)."""
     found = read(decode_snapshot, data, ProtocolError)
@@ -150,7 +150,7 @@ _HELLO: Final = Hello(PEER_VERSION, 0, "n1", "n2", b"s" * 16, b"b" * 16, b"")
 _STATEMENT: Final = Statement(
     "n1", b"s" * 16, "h:1", "h:2", (("n1", "h:2"), ("n2", "i:2")), 4, 2,
     (("n1", b"s" * 16), ("n2", b"t" * 16)), False, (), 0,
-)  # fmt: skip
+)
 
 
 @target(
@@ -162,7 +162,7 @@ _STATEMENT: Final = Statement(
         encode_request(JoinRequest("h:1", "h:2", True, (("zone", "a"),))),
         encode_admission(Admission(b"c" * 16, NodeId(4), ReplicaId(9), ((ReplicaId(1), NodeId(1)),), ())),
     ),
-)  # fmt: skip
+)
 def handshake(data: bytes) -> None:
     """Each frame is decoded, or gives a ProtocolError."""
     hello = read(decode_hello, data, ProtocolError)

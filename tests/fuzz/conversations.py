@@ -43,7 +43,7 @@ def of_nodes() -> list[list[bytes]]:
     for name, purpose, node in (
         ("a", Purpose.CARRY, 0), ("z", Purpose.CARRY, 0), ("a", Purpose.PROBE, 0), ("a", Purpose.CARRY, 7),
         (NODE, Purpose.CARRY, 0), ("b", Purpose.JOIN, 0),
-    ):  # fmt: skip
+    ):
         hello = Hello(PEER_VERSION, purpose, name, NODE, b"s" * 16, b"b" * 16, b"", OWN_LEVELS, node)
         place, cluster = "127.0.0.1:1", (("a", "127.0.0.1:1"), (NODE, "127.0.0.1:2"))
         statement = Statement(name, b"s" * 16, place, place, cluster, 1, 1, (), False, (), 5)
@@ -54,7 +54,7 @@ def of_nodes() -> list[list[bytes]]:
             else encode_statement(statement),
             frame(PeerFrameKind.PING, b""),
             frame(PeerFrameKind.SECTIONS, section(SectionKind.READ_ASK, encode_read_ask(1, 5)[5:])),  # type: ignore[arg-type]  # an int stands for a GroupId
-        ])  # fmt: skip
+        ])
     codes = (RefusalCode.STOP, RefusalCode.DISCONNECT, RefusalCode.REMOVED, RefusalCode.UPGRADE)
     return [*found, *([encode_refused(Refusal(code, "no"))] for code in codes)]
 
@@ -76,4 +76,4 @@ def of_browsers() -> list[list[bytes]]:
         [b"GET / HTTP/1.1\r\nhost: localhost\r\nupgrade: h2c\r\nconnection: upgrade, http2-settings\r\n"
          b"http2-settings: AAMAAABkAAQCAAAAAAIAAAAA\r\n\r\n"],
         [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"\0\0\0\4\0\0\0\0\0", b"\0\0\x04\x08\0\0\0\0\0\0\0\0\1"],
-    ]  # fmt: skip
+    ]

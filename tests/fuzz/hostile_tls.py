@@ -19,7 +19,7 @@ _FLIGHTS_MAX: Final = 5
 _LENGTH: Final = 16 * 1024
 _EXTENSIONS: Final = (
     "551d11", "551d0e", "551d13", "551d1f", "551d20", "551d25", "551d1e", "2b06010505070101"
-)  # fmt: skip
+)
 
 
 def records(data: bytes) -> Iterator[bytes]:

@@ -28,7 +28,7 @@ _USUAL: Final = (*_KEYS, 0, 0, 1, 1, 2, len(_VALUES[1]), "", "p")
 _OTHERS: Final = (
     -1, 16, 1000, 1 << 31, 1 << 62, 1 << 63, (1 << 64) - 1, -1 << 63, True, False, 0.0, 1.0, None, "\0", b"",
     [1, b"x"], [[0, 1]], {1: 2},
-)  # fmt: skip
+)
 
 
 class Commands:
@@ -64,7 +64,7 @@ class Commands:
         primitives = {
             number: group.create(sessions[0], f"p{number}", type=number) for number in sorted(group.machines)
             if number > Type.SYSTEM and not OPERATIONS[number].has_class
-        }  # fmt: skip
+        }
         primitives[Type.CATALOG] = CATALOG_ID
         for _ in range(count):
             number = random.choice([*primitives])

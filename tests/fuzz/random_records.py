@@ -55,7 +55,7 @@ _NUMBERS: Final = {
     "sequence": (0, 1, 1 << 32, (1 << 63) - 1, 1 << 63, _U64), "acknowledged": (1, 2, 1 << 63, _U64),
     "partition": (1, _U16), "type": (0, 1, 2, 3, 99, 255), "op": (0, 255), "read": (1, 2, 3, 4, 255),
     "bound": (1, 1 << 63, _U64), "timeout_ms": (0, 1, _U32), "count": (0, 2, _U32),
-}  # fmt: skip
+}
 """Unusual and invalid numbers for a field."""
 _EXCEPTIONS: Final = ((0,), (1,), (3, 2), (1, 1), (_U64,), (1 << 63, 5))
 _LEARNED: Final = 3000
@@ -117,7 +117,7 @@ class Sender:
         answer = self._ask(group, encode_command(Command(
             session.id, session.number, slot, 1, sequence, sequence - 1, CATALOG_ID, 0, Type.CATALOG,
             CatalogOp.CREATE, (), args, body,
-        )))  # fmt: skip
+        )))
         return slot, PrimitiveId(slot, decode_found(answer.result).revision), type_
 
     def _ask(self, group: _Group, record: bytes) -> Answer:
@@ -156,7 +156,7 @@ class Sender:
             record = encode_register(Register(
                 self._random.choice((group.sessions[0].id, bytes(16), self._random.randbytes(16))),
                 self._odd("count", 1), self._odd("timeout_ms", 5000),
-            ))  # fmt: skip
+            ))
         else:
             record = self._operation(group, kind)
         self._send(self._odd("group", group.id), record)
@@ -171,7 +171,7 @@ class Sender:
             type_, random.choice((-1, 0, 5, 1000, _U64)), random.randrange(4),
             random.choice((b"", b"\1", encode_key("k"))), random.choice((0, 1, 100_000)),
             random.choice((WHOLE, 0, 1)),
-        )  # fmt: skip
+        )
         self._stage.frame(FrameKind.WATCH, encode_watch(wanted)[HEADER_BYTES:])
         ended = encode_control(FrameKind.UNWATCH, [random.randrange(self._watches + 1)])
         self._stage.frame(FrameKind.UNWATCH, ended[HEADER_BYTES:])
@@ -203,7 +203,7 @@ class Sender:
             return encode_query(Query(
                 slot, epoch, primitive, partition, type_, op, self._odd("read", 0), self._odd("bound", 0),
                 args, body,
-            ))  # fmt: skip
+            ))
         session = random.choice(group.sessions)
         last = session.last.get(slot, 0)
         number, sequence = self._odd("number", session.number), self._odd("sequence", last + 1)
@@ -216,11 +216,11 @@ class Sender:
             return encode_command(Command(
                 session.id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op,
                 exceptions, args, body,
-            ))  # fmt: skip
+            ))
         return encode_batch(CommandBatch(
             session.id, number, slot, epoch, sequence, acknowledged, primitive, partition, type_, op,
             exceptions, [args] * count, [body] * count,
-        ))  # fmt: skip
+        ))
 
 
 def run(seed: int, records: int) -> None:

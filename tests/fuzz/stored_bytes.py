@@ -61,7 +61,7 @@ from tests.fuzz.target import Misread, read, same, target
         encode_value({"a": [1, 2.5, None, b"x"], "b": "y"}), encode_value(-(2**63)), encode_key("key"),
         encode_key(b"key"), encode_key(-5), b"\xc0\x74" + b"2024-01-01T00:00:00Z", b"quorate!",
     ),
-)  # fmt: skip
+)
 def codec(data: bytes) -> None:
     """Decoded values survive encoding and decoding, and keys encode to the same bytes."""
     items = read(unpack, data, ValueError)
@@ -91,7 +91,7 @@ _ENCODERS: Final[dict[type, Any]] = {
     Fire: encode_fire, Marker: encode_marker, Open: encode_open,
     Internal: encode_internal, Delete: encode_delete, FinishDeletion: encode_finish_deletion,
     Compare: encode_compare,
-}  # fmt: skip
+}
 _ID: Final = PrimitiveId(SlotId(3), Revision(9))
 _RECORDS: Final = (
     encode_command(_COMMAND), encode_register(Register(b"s" * 16, 1, 5000)), encode_fire(Fire(100)),
@@ -101,13 +101,13 @@ _RECORDS: Final = (
     encode_finish_deletion(FinishDeletion(SlotId(3), Revision(9))),
     encode_end_session(EndSession(b"s" * 16, 7)),
     encode_batch(_BATCH), encode_compare(Compare(SlotId(3), _ID, 0, 5000, [("n1", b"d" * 8)])),
-)  # fmt: skip
+)
 
 
 @target(
     "records", "commands, queries and all else that a group logs",
     (*_RECORDS, encode_query(_QUERY), encode_entry(1234, _RECORDS)),
-)  # fmt: skip
+)
 def records(data: bytes) -> None:
     """The input gives BadRecord, or a record that survives encoding and decoding."""
     record = read(decode_record, data, BadRecord)
@@ -139,7 +139,7 @@ _ENTRY_HEAD: Final = struct.Struct(">QQB")
         logrecord.encode_record(Entry(Term(3), Index(8), EntryKind.NORMAL, b"data")),
         _ENTRY_HEAD.pack(3, 8, 1) + b"data",
     ),
-)  # fmt: skip
+)
 def log_records(data: bytes) -> None:
     """The input gives an entry or StoreDamaged. With a valid checksum, only the kind can be wrong."""
     for record in (data, struct.pack(">I", crc32c(data)) + data):
@@ -167,7 +167,7 @@ def _batch(number: int, synced: int) -> bytes:
 
 _WAL: Final = wal_record(1, _batch(1, 0)) + wal_record(2, _batch(2, 1)[:20]) + wal_record(
     4, _batch(2, 1)[20:]
-)  # fmt: skip
+)
 
 
 @target(
@@ -176,7 +176,7 @@ _WAL: Final = wal_record(1, _batch(1, 0)) + wal_record(2, _batch(2, 1)[:20]) + w
         b"\x00" + _WAL, b"\x01\x01\x30" + _batch(1, 0)[:0x30], b"\x01\x01\x05" + bytes(5) + b"\x02\x02\x00",
         b"\x01" + b"\x01\xff" + bytes(12) + b"\x05" + b"\xff" * 242,
     ),
-)  # fmt: skip
+)
 def wal(data: bytes) -> None:
     """Batches and faults are reported in the order of the file. After a first byte of 1, the rest are pieces
     (type, length, payload) that become records with valid checksums."""

@@ -62,7 +62,7 @@ def control(items: list[Any]) -> bytes:
         (FrameKind.KEEPALIVE, [1, SESSION, [[LED, 8]] * 21_836]),
         (FrameKind.KEEPALIVE, [1, b"x" * (ENVELOPE_BYTES_MAX - 9), [[ELSEWHERE, 8]]]),
     ],
-)  # fmt: skip
+)
 def test_an_envelope_at_its_limit_whose_answer_or_forwarding_is_larger_stops_nothing(
     kind: int, items: list[Any]
 ) -> None:
@@ -126,7 +126,7 @@ def test_marks_of_as_many_watches_as_there_may_be_go_in_several_frames() -> None
         pack(["5", 1, SESSION, [[LED, 9]]]), pack([1 << 63, 1, SESSION, [[LED, 9]]]),
         pack([None, 1, SESSION, [[LED, 9]]]), pack([]),
     ],
-)  # fmt: skip
+)
 def test_a_keepalive_that_is_passed_on_for_no_connection_stops_nothing(payload: bytes) -> None:
     node_sections(piece(SectionKind.KEEPALIVE, payload))
 
@@ -150,7 +150,7 @@ def test_an_answer_passed_back_that_is_too_short_stops_nothing(answer: bytes) ->
         [NONCE, 1, 2, 9, b"d" * 16, INT_MAX + 1], [NONCE, 1, 2, INT_MAX + 1, b"d" * 16, 3],
         [NONCE, 1, 2, 9, b"d" * 60_000, 3],
     ],
-)  # fmt: skip
+)
 def test_a_hash_of_another_form_stops_nothing(report: list[Any]) -> None:
     replicas = [(group, node) for group in (0, 1, 2) for node in (1, 2, 3)]
     reports = [pack([report[0], group, node, *report[3:]]) for group, node in replicas]

@@ -88,7 +88,7 @@ def test_a_put_with_a_condition_that_a_put_does_not_have_writes_nothing(
     ("type_", "partitions", "configuration"),
     [(QueueMachine.TYPE, 0, b"many"), (QueueMachine.TYPE, 0, bytes(8)), (QueueMachine.TYPE, None, b""),
      (TYPE, 0, b"\1"), (99, 0, b"")],
-)  # fmt: skip
+)
 def test_nothing_is_created_that_its_type_cannot_be(
     type_: int, partitions: int | None, configuration: bytes
 ) -> None:
@@ -127,7 +127,7 @@ def test_an_entry_is_put_only_into_the_partition_that_its_key_hashes_to() -> Non
     for op, args, body in (
         (Op.PUT, [wrong], VALUE), (Op.INCREMENT, [wrong, 1], b""), (Op.LOCK, [wrong, True], b""),
         (Op.PUT_MANY, [0, keys[True], 1, wrong, 1], b"\1\1"),
-    ):  # fmt: skip
+    ):
         command = stage.next(spread, TYPE, op, args, body, slot=slots[own])._replace(partition=own)
         _refuses(stage, encode_command(command), f"partition is {own}")
     put = stage.next(spread, TYPE, Op.PUT, [keys[True]], VALUE, slot=slots[own])._replace(partition=own)

@@ -41,7 +41,7 @@ def _operations(what: str) -> list[Any]:
     return [
         pytest.param(type_, op, operation, id=f"{NAMES[type_]}-{operation.name}")
         for type_, described in OPERATIONS.items() for op, operation in getattr(described, what).items()
-    ]  # fmt: skip
+    ]
 
 
 def _refuses(stage: Asking, cases: dict[str, bytes]) -> None:

@@ -52,7 +52,7 @@ _REGISTER: Final = encode_register(Register(b"t" * 16, 1, 5000))
 _BATCH: Final = encode_batch(CommandBatch(
     b"s" * 16, 7, SlotId(3), 1, 1, 0, PrimitiveId(SlotId(3), Revision(9)), 0, 17, 2, (), [[1], [2]],
     [b"", b""],
-))  # fmt: skip
+))
 _PASSED_ON: Final = encode_requests([(4, _ELSEWHERE, _REGISTER)])[HEADER_BYTES:]
 _HASHES: Final = encode_control(FrameKind.STATUS_REQUEST, [1, True])[HEADER_BYTES:]
 
@@ -170,7 +170,7 @@ def _of_section(data: bytes) -> bytes:
         piece(SectionKind.ADMIN_REPLY, pack([5, 0, "", b"\xf6"])),
         piece(SectionKind.SNAPSHOT_REPLY, bytes(29) + b"no"), piece(99, b""),
     ),
-)  # fmt: skip
+)
 def node_sections(data: bytes) -> None:
     """No sections stop the engine, even while it waits for the answer to a forwarded request and for
     hashes."""
@@ -206,7 +206,7 @@ def node_sections(data: bytes) -> None:
         piece(FrameKind.OPS, encode_requests([(1, 1, _BATCH), (3, 2, _BATCH)])[8:]),
         piece(FrameKind.WATCH, encode_watch(WatchRequest(7, 1, 5, 1, 5, 9, 0, 20, 0, 3, b"", 99))[8:]),
     ),
-)  # fmt: skip
+)
 def node_frames(data: bytes) -> None:
     """No frames stop the engine, and its answers follow the protocol."""
     with _stage() as stage:

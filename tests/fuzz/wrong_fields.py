@@ -44,12 +44,12 @@ _REQUESTS: Final = {
     "TRANSACT": encode_transaction(EtcdTransaction((), (EtcdPut(b"key"),))),
     "READ": encode_transaction(EtcdTransaction()), "RANGE": encode_range(EtcdRange(b"key")),
     "COUNT": encode_keys(b"key", b""), "LEASE_KEYS": encode_keys(b""),
-}  # fmt: skip
+}
 """The bodies of operations on etcd's key spaces."""
 _MALFORMED_KEYS: Final = (
     b"", b"\0", b"\1", b"\1\0\0\0\7", b"\1" + bytes(9), b"\3\xff", b"\3\xc0\x80", b"\3\xed\xa0\x80", b"\4key",
     b"key", b"\2" + bytes(ENCODED_KEY_BYTES_MAX), b"\3" + b"k" * ENCODED_KEY_BYTES_MAX,
-)  # fmt: skip
+)
 _NO_NUMBERS: Final = ("1", b"1", True, [1], 1.5)
 
 Arguments = tuple[str, list[Any], bytes]

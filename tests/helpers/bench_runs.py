@@ -16,7 +16,7 @@ from quorate.bench.runs.results import Cost, Failed, Load, MachineInfo, Measurem
 MACHINE: Final = MachineInfo(
     cpu="Made-up 3000 at 2.4 GHz", cores=2, memory_gb=24.0, system="Linux 6.18", python="3.11.7",
     disk="ext4 on /dev/vda, 280 µs a sync",
-)  # fmt: skip
+)
 SUBJECTS: Final = (
     SubjectInfo(name="quorate", title="Quorate (Python)", version="0.1.0"),
     SubjectInfo(name="etcd", title="etcd (Python, grpcio)", version="3.4.23, grpcio 1.76"),
@@ -32,11 +32,11 @@ WRITES: Final = {
     "quorate": (1072, 4850, 11430, 21900), "etcd": (860, 2540, 4120, 7670),
     "etcd-native": (1040, 5150, 10600, 14600), "zookeeper": (1110, 2310, 3050, 3650),
     "nats": (1720, 8560, 16300, 19800),
-}  # fmt: skip
+}
 READS: Final = {
     "quorate": (2226, 11591, 27410, 52409), "etcd": (1380, 3090, 5180, 5090),
     "etcd-native": (1790, 9070, 15700, 18500),
-}  # fmt: skip
+}
 RATES: Final = (1000.0, 2000.0, 4000.0, 8000.0)
 
 
@@ -60,7 +60,7 @@ def svg(image: str) -> str:
 def measurement(
     subject: str, shape: Shape, repeat: int, rate: float, *, p50_ms: float | None = None,
     extra: dict[str, float] | None = None, errors: int = 0,
-) -> Measurement:  # fmt: skip
+) -> Measurement:
     """Four seconds of so many operations a second."""
     p50_us = int((p50_ms or 1000 * shape.callers / rate) * 1000)
     encoded, histogram = latencies(p50_us)
@@ -72,12 +72,12 @@ def measurement(
         p90_ms=p90, p99_ms=p99, p999_ms=p999, longest_ms=histogram.get_max_value() / 1e3, errors=errors,
         cpu_seconds=None if is_foreign else rate * 4 * 55e-6, peak_mb=None if is_foreign else 48.5,
         extra=extra or {},
-    )  # fmt: skip
+    )
     memory = {"quorate": 62.0, "zookeeper": 310.0}.get(subject, 140.0)
     cost = Cost(
         cpu_seconds=rate * 4 * spent / 1e6, resident_mb=[memory + node + repeat for node in range(3)],
         written_bytes=int(rate * 4 * 620), syncs=int(rate * 4 / (1 + shape.callers / 8)),
-    )  # fmt: skip
+    )
     return Measurement(subject=subject, shape=shape, repeat=repeat, load=load, cost=cost)
 
 
@@ -95,7 +95,7 @@ def run(*, repeats: int = 3, factor: float = 1.0, seed: int = 4711) -> Run:
         machine=MACHINE, subjects=list(SUBJECTS), measurements=taken, failed=[
             Failed(subject="nats", shape=Shape(workload="lock", callers=1), repeat=0, reason="it has <none>")
         ],
-    )  # fmt: skip
+    )
 
 
 def _loads() -> Iterator[tuple[str, Shape, float, float | None, dict[str, float] | None]]:

@@ -36,7 +36,7 @@ def missing() -> str:
             done = subprocess.run(
                 ["apt-get", "--quiet", *command], capture_output=True, text=True, check=False,
                 timeout=INSTALL_SECONDS, env={**os.environ, "DEBIAN_FRONTEND": "noninteractive"},
-            )  # fmt: skip
+            )
         except subprocess.TimeoutExpired:
             return f"apt-get did not install {names} within {INSTALL_SECONDS} s"
         if done.returncode:
@@ -80,7 +80,7 @@ class Browser:
         self.command(
             "Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1,
             mobile=width < 600,
-        )  # fmt: skip
+        )
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         self.command("Emulation.setEmulatedMedia", features=[scheme])
 
@@ -141,11 +141,11 @@ def browser(folder: Path) -> Iterator[Browser]:
                 "--disable-background-networking", "--disable-component-update", "--no-first-run",
                 f"--user-data-dir={folder / 'profile'}",
             ],
-        }  # fmt: skip
+        }
         opened = Browser(f"http://127.0.0.1:{port}", {
             "goog:chromeOptions": options, "goog:loggingPrefs": {"browser": "ALL", "performance": "ALL"},
             "acceptInsecureCerts": True,  # Clusters of tests have their own CA.
-        })  # fmt: skip
+        })
         try:
             yield opened
         finally:

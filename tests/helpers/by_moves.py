@@ -140,7 +140,7 @@ class Stage(Engines):
                     (self.disks[node].live.applied[group][0],
                      self.disks[node].live.state(group, engine.groups[group].epoch).sum)
                     for node, engine in self.up.items()
-                }  # fmt: skip
+                }
                 if len(found) == 1:
                     break
                 self.run(50)
@@ -193,7 +193,7 @@ class Caller:
         self.sequence += 1
         self._commands[self.sequence] = (
             self.stage.clock.now_ms, self.done, (primitive, 0, type, op, (), args, body),
-        )  # fmt: skip
+        )
         self._try(self.sequence)
         return self.sequence
 
@@ -243,7 +243,7 @@ class Caller:
             query = Query(
                 self.slot, shard_map.epoch(self.slot), self.primitive, 0, self.type, op, Read.LINEARIZABLE, 0,
                 list(args), b"",
-            )  # fmt: skip
+            )
             answer = self.stage.ask(shard_map.group(self.slot), encode_query(query))
             if answer.code not in _AGAIN:
                 return answer

@@ -23,7 +23,7 @@ SETTINGS = EngineSettings(
     flush_interval_ms=20, log_cut_interval_ms=20, log_tail_entries=3, snapshot_part_bytes=20_000,
     snapshot_window_bytes=60_000, snapshot_bytes_a_second=1 << 30, snapshot_silence_ms=2000,
     raft=Config(tail_bytes_max=1, rests=True),
-)  # fmt: skip
+)
 
 
 class Clock:
@@ -72,7 +72,7 @@ class Engines:
         engine = Engine(
             node=node, boot_id=bytes([self._boots]) * 16, store=SimStore(self.disks[node]), clock=self.clock,
             random=Random(self._boots), settings=self.settings_of(node),
-        )  # fmt: skip
+        )
         engine.start()
         self.enter(engine)
         for other, there in self.up.items():
@@ -179,7 +179,7 @@ class Engines:
             node: (self.disks[node].live.applied[GROUP][0],
                    self.disks[node].live.state(GROUP, engine.groups[GROUP].epoch).sum)
             for node, engine in self.up.items()
-        }  # fmt: skip
+        }
 
     def have_met(self) -> bool:
         """Whether all three replicas have the same index and hash."""

@@ -68,7 +68,7 @@ class SlowNodes:
             engine = Engine(
                 node=node, boot_id=bytes([self._boots]) * 16, store=SimStore(self._disks[node]),
                 clock=self.clock, random=Random(self._boots), settings=EngineSettings(),
-            )  # fmt: skip
+            )
             engine.start()
             engine.form(self._founding)
             self._inboxes[node] = []

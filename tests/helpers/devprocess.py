@@ -85,7 +85,7 @@ class Dev:
              *arguments],
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment(),
             start_new_session=True,
-        )  # fmt: skip
+        )
         self._lines: queue.Queue[str | None] = queue.Queue()
         self.errors: list[str] = []
         self.seen: list[str] = []
@@ -174,11 +174,11 @@ def program(text: str) -> list[str]:
 def quorate(
     *arguments: str, url: str | None = None, timeout: float = GUARD_S, stdin: str | None = None,
     code: Path = CODE,
-) -> subprocess.CompletedProcess[str]:  # fmt: skip
+) -> subprocess.CompletedProcess[str]:
     """Runs the command line in its own process, with the packages in the directory ``code``."""
     where = {} if url is None else {"QUORATE_URL": url}
     command = loaded_command() if code == CODE else COMMAND
     return subprocess.run(
         [*command, *arguments], capture_output=True, text=True, timeout=timeout, check=False, input=stdin,
         env=environment(PYTHONPATH=str(code), **where),
-    )  # fmt: skip
+    )

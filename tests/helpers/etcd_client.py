@@ -16,7 +16,7 @@ PATHS = {
     "Alarm": "etcdserverpb.Maintenance",
     "Authenticate": "etcdserverpb.Auth", "Lock": "v3lockpb.Lock", "Unlock": "v3lockpb.Lock",
     "Campaign": "v3electionpb.Election", "Proclaim": "v3electionpb.Election",
-}  # fmt: skip
+}
 """The services of the methods."""
 
 

@@ -179,7 +179,7 @@ async def serving(
     *, polled: bool = False, unary: Mapping[bytes, Unary] | None = None,
     streaming: Mapping[bytes, Streaming] | None = None, directly: Mapping[bytes, Direct] | None = None,
     **settings: Any,
-) -> AsyncIterator[Stage]:  # fmt: skip
+) -> AsyncIterator[Stage]:
     """A port with the methods of :class:`Service`, or with the given ones."""
     settings.setdefault("unread_s", 2 * GUARD_S)
     service = Service()
@@ -189,7 +189,7 @@ async def serving(
         streaming
         or {b"/test/chat": service.chat, b"/test/pour": service.pour, b"/test/crowd": service.crowd},
         directly or {b"/test/direct": direct}, page, poller=poller, **settings,
-    )  # fmt: skip
+    )
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     number = listeners[0].socket.getsockname()[1]
     try:

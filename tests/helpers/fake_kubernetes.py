@@ -130,7 +130,7 @@ class FakeKubernetes:
     def __init__(
         self, definitions: Sequence[Object] = (), rules: Sequence[Object] | None = None,
         cluster_rules: Sequence[Object] = (),
-    ) -> None:  # fmt: skip
+    ) -> None:
         """``definitions``: of custom resources. ``rules``: rights of the callers in the namespace "default";
         None: they may do all. ``cluster_rules``: their rights in all namespaces."""
         self.changed = threading.Condition()
@@ -212,7 +212,7 @@ class FakeKubernetes:
     def handle(
         self, method: str, path: str, query: Mapping[str, str], body: Object | None, media: str, *,
         checked: bool = True,
-    ) -> Object:  # fmt: skip
+    ) -> Object:
         where = Where.of(path)
         if checked:
             self.requests.append((method, path))
@@ -280,7 +280,7 @@ class FakeKubernetes:
         metadata |= {"name": key[1], "namespace": where.namespace}
         if old is None:
             metadata |= {"uid": str(uuid.uuid4()), "generation": 1,
-                         "creationTimestamp": "2026-01-01T00:00:00Z"}  # fmt: skip
+                         "creationTimestamp": "2026-01-01T00:00:00Z"}
         elif new == old:
             return copy.deepcopy(old)
         elif new.get("spec") != old.get("spec"):
@@ -328,7 +328,7 @@ class FakeKubernetes:
             if (
                 where.group in rule["apiGroups"] and resource in rule["resources"] and verb in rule["verbs"]
                 and (names is None or where.name in names)
-            ):  # fmt: skip
+            ):
                 return
         raise Refused(403, "Forbidden", f"cannot {verb} {resource} in group {where.group!r}: {where.name}")
 

@@ -61,7 +61,7 @@ class Pods:
         return [
             *COMMAND, "kubernetes", action, "--hosts", self.hosts, "--pod", f"{self.name}-{ordinal}",
             "--server", self.api.url, "--namespace", NAMESPACE, "--config", str(self._config(ordinal)),
-        ]  # fmt: skip
+        ]
 
     def _config(self, ordinal: int) -> Path:
         file = self.folder / f"{ordinal}.toml"
@@ -69,7 +69,7 @@ class Pods:
         lines = [
             f'listen = "{host}:7400"', f'peer = "{host}:7500"', f'health = "{host}:7700"', "groups = 2",
             'log-level = "warning"',
-        ]  # fmt: skip
+        ]
         if self.certificates is not None:
             lines += [f'tls-{name} = "{self.certificates / one}"' for name, one in CERTIFICATES.items()]
         file.write_text("\n".join(lines))
@@ -142,7 +142,7 @@ class Pods:
                 [*self.command("node", ordinal), "--data", str(self.volume(ordinal)),
                  "--founders", str(self.founders), *self.options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment(),
-            )  # fmt: skip
+            )
 
     def _stop(self, ordinal: int) -> None:
         """The hook before the stop, then the signal."""
@@ -151,7 +151,7 @@ class Pods:
             leaving = subprocess.Popen(
                 self.command("leave", ordinal), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 env=environment(),
-            )  # fmt: skip
+            )
             deadline = time.monotonic() + self.grace_s
             while leaving.poll() is None and time.monotonic() < deadline and not self._ended.is_set():
                 time.sleep(0.05)
@@ -167,6 +167,6 @@ class Pods:
         status = {
             "observedGeneration": found["metadata"]["generation"], "replicas": len(self.running),
             "readyReplicas": ready, "updatedReplicas": len(self.running),
-        }  # fmt: skip
+        }
         if found.get("status") != status:
             self.api.set_status(path("statefulsets", self.name), status)

@@ -73,7 +73,7 @@ class GrpcClient:
         headers = [
             (b":method", b"POST"), (b":scheme", b"http"), (b":path", path.encode()), (b":authority", b"test"),
             (b"content-type", b"application/grpc"), (b"te", b"trailers"), *(more or []),
-        ]  # fmt: skip
+        ]
         self.http.send_headers(stream, headers, end_stream=is_end)
         self.replies[stream] = Reply()
         return stream

@@ -84,7 +84,7 @@ class Computer:
              f"--bind-ro={ROOT}:/repository", f"--bind-ro={wheels}:/wheels"],
             stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL,
             env={**os.environ, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
-        )  # fmt: skip
+        )
         self._first = ""
         until("the computer has booted", self._has_booted)
 
@@ -101,7 +101,7 @@ class Computer:
             ["nsenter", f"--target={self._first}", "--all", "env", "-i", *ENVIRONMENT, *command],
             input=text, stdout=subprocess.PIPE, stderr=None if check else subprocess.DEVNULL, text=True,
             timeout=300, check=check,
-        )  # fmt: skip
+        )
         return done.stdout.strip()
 
     def python(self, program: str, *, user: str = "root") -> str:

@@ -35,7 +35,7 @@ def start(environment: Mapping[str, str]) -> list[str]:
     process = subprocess.Popen(
         [sys.executable, "-P", __file__, name], env=environment, stdin=subprocess.PIPE,
         stdout=subprocess.PIPE, process_group=0,
-    )  # fmt: skip
+    )
     assert process.stdout is not None
     assert process.stdout.readline() == b"ready\n"
     atexit.register(_end, process, os.getpid())

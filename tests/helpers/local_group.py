@@ -155,7 +155,7 @@ class Group:
     def __init__(
         self, types: Mapping[int, Machine] | None = None, *, slots: Iterable[int] = range(SLOTS_HERE),
         limits: ApplierLimits = LIMITS, rows: MemoryRows | None = None, flush_every: int = 7,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.machines = machines() if types is None else types
         self.limits = limits
         self.rows = MemoryRows() if rows is None else rows
@@ -224,7 +224,7 @@ class Group:
         self, who: Client, primitive: PrimitiveId, op: int, args: list[Any] | None = None, body: bytes = b"",
         *, type: int, partition: int = 0, slot: int = SLOT, epoch: int = EPOCH, sequence: int | None = None,
         acknowledged: int | None = None, exceptions: tuple[int, ...] = (),
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         """A command's bytes, under the client's next number unless one is given. Unless said otherwise it
         acknowledges everything before."""
         if sequence is None:
@@ -234,19 +234,19 @@ class Group:
         return encode_command(Command(
             who.id, who.number, SlotId(slot), epoch, sequence, acknowledged, primitive, partition, type, op,
             exceptions, args or [], body,
-        ))  # fmt: skip
+        ))
 
     def command(
         self, who: Client, primitive: PrimitiveId, op: int, args: list[Any] | None = None, body: bytes = b"",
         **rest: Any,
-    ) -> Answer | None:  # fmt: skip
+    ) -> Answer | None:
         """Applies a command; None if it waits."""
         return self.one(self.record(who, primitive, op, args, body, **rest))
 
     def create(
         self, who: Client, name: str, type: int, *, partitions: int = 0, config: bytes | None = None,
         slot: int = SLOT,
-    ) -> PrimitiveId:  # fmt: skip
+    ) -> PrimitiveId:
         """Creates a primitive, or finds it. Its partitions are opened in the same slot."""
         args, body = create_arguments("", name, type, partitions, config)
         answer = self.command(who, CATALOG_ID, CatalogOp.CREATE, args, body, type=Type.CATALOG, slot=slot)
@@ -261,7 +261,7 @@ class Group:
     def open(
         self, primitive: PrimitiveId, type: int, partition: int = 0, *, config: bytes = b"", slot: int = SLOT,
         asked: int | None = None,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         """Opens a partition."""
         revision = self.applier.revision if asked is None else Revision(asked)
         answer = self.one(encode_open(Open(SlotId(slot), primitive, partition, type, revision, config)))
@@ -272,7 +272,7 @@ class Group:
         """Takes the number of a command that is called off."""
         return self.command(
             who, NO_PRIMITIVE, SessionOp.NOOP, type=Type.SESSION, sequence=sequence, slot=slot
-        )  # fmt: skip
+        )
 
     def withdraw(self, who: Client, number: int, slot: int = SLOT, **rest: Any) -> Answer | None:
         """Withdraws a command that may wait; its answer counts as not received."""
@@ -321,7 +321,7 @@ class Group:
     def query(
         self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int, args: list[Any],
         body: bytes = b"", *, epoch: int | None = None,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         """Answers a linearizable query."""
         if epoch is None:
             epoch = 0 if slot == GROUP_SLOT else EPOCH
@@ -331,7 +331,7 @@ class Group:
     def ask(
         self, primitive: PrimitiveId, op: int, args: list[Any] | None = None, body: bytes = b"", *, type: int,
         partition: int = 0, slot: int = SLOT, epoch: int | None = None,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         """Answers a query to a primitive of a small group."""
         return self.query(slot, primitive, partition, type, op, args or [], body, epoch=epoch)
 
@@ -355,7 +355,7 @@ class Group:
 def small_group(
     types: Mapping[int, Machine], *, slots: Iterable[int] = (SLOT,), limits: ApplierLimits = LIMITS,
     rows: MemoryRows | None = None,
-) -> Group:  # fmt: skip
+) -> Group:
     """A group with one slot and these types, which writes its tables only by :meth:`Group.flush`."""
     known = {CatalogMachine.TYPE: CatalogMachine(), **types}
     return Group(known, slots=slots, limits=limits, rows=rows, flush_every=0)
@@ -392,14 +392,14 @@ class Session(Client):
     def send(
         self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int, args: list[Any],
         body: bytes = b"", *, keep: bool = False,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Applies a command; returns its number. Its answer is in ``answers``, unless it is late. ``keep``:
         it is not acknowledged before :meth:`take`."""
         kept = self.kept.setdefault(slot, set())
         record = self.group.record(
             self, primitive, op, args, body, type=type, partition=partition, slot=slot,
             exceptions=tuple(sorted(kept)),
-        )  # fmt: skip
+        )
         sequence = self.last[slot]
         if keep:
             kept.add(sequence)
@@ -412,7 +412,7 @@ class Session(Client):
         self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int,
         commands: Sequence[tuple[list[Any], bytes]], sequence: int, acknowledged: int,
         exceptions: tuple[int, ...] = (), *, epoch: int = EPOCH,
-    ) -> bytes:  # fmt: skip
+    ) -> bytes:
         """The record of commands, each with arguments and body, of which the first has that number."""
         return encode_batch(CommandBatch(
             self.id, self.number, SlotId(slot), epoch, sequence, acknowledged, primitive, partition, type, op,
@@ -423,7 +423,7 @@ class Session(Client):
         self, slot: int, primitive: PrimitiveId, partition: int, type: int, op: int,
         commands: Sequence[tuple[list[Any], bytes]], *, sequence: int | None = None,
         acknowledged: int | None = None, exceptions: tuple[int, ...] = (), epoch: int = EPOCH,
-    ) -> list[Answer]:  # fmt: skip
+    ) -> list[Answer]:
         """Applies commands in one record, with the next numbers, or again from ``sequence`` on; everything
         before is acknowledged unless said otherwise. Their answers, or the one that refuses them all."""
         if sequence is None:
@@ -432,7 +432,7 @@ class Session(Client):
         record = self.batch(
             slot, primitive, partition, type, op, commands, sequence,
             sequence - 1 if acknowledged is None else acknowledged, exceptions, epoch=epoch,
-        )  # fmt: skip
+        )
         (answer,) = self.group.apply(record)
         assert answer is not None
         return [decode_answer(part) for part in answers_of(answer)]

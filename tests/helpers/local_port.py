@@ -161,7 +161,7 @@ class LocalPort:
     async def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, deferred: bool = False, carry_on: bool = False,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         if self.gathering.step is not None:
             return await self.gathering.step.command(ref, op, args, body, deferred)
         if self.refuses is not None:
@@ -203,7 +203,7 @@ class LocalPort:
     async def query(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
         partition: int | None = None, read: ReadLevel | None = None,
-    ) -> Answer | None:  # fmt: skip
+    ) -> Answer | None:
         if self.gathering.step is not None:
             return await self.gathering.step.query(ref, op, args, body)
         await trio.lowlevel.checkpoint()
@@ -219,12 +219,12 @@ class LocalPort:
         self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
         prefix: bytes | None = None, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> WatchPort:  # fmt: skip
+    ) -> WatchPort:
         return LocalWatch(
             self.group, ref, lambda: self._resolve(ref, create=False),
             lambda: self._partition(ref, key, None), after=after, key=key, prefix=prefix,
             previous=previous, progress=progress,
-        )  # fmt: skip
+        )
 
     async def position(self, ref: Reference) -> Position | None:
         if await self.partitions(ref) is None:

@@ -24,7 +24,7 @@ class LocalWatch:
     def __init__(
         self, group: Group, ref: Reference, resolve: Callable[[], bool], partition: Callable[[], int], *,
         after: Position | None, key: bytes | None, prefix: bytes | None, previous: bool, progress: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.group = group
         self.ref = ref
         self.existed = False

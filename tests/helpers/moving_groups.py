@@ -355,7 +355,7 @@ class World:
             record = encode_command(Command(
                 session_id, number, SlotId(slot), epoch, sequence, acknowledged, primitive, 0, type, op,
                 exceptions, resolved, body,
-            ))  # fmt: skip
+            ))
             applied = self.apply_still(slot, record) if side == "still" else self.apply(at, record)
             answers.append(applied.answers[0])
         self._note(numbering)
@@ -393,13 +393,13 @@ class World:
         answers = []
         for session_id, number, epoch, side in (
             (*numbering.still, 1, 0), (numbering.session_id, numbering.number, self.epochs[slot], 1),
-        ):  # fmt: skip
+        ):
             record = encode_batch(CommandBatch(
                 session_id, number, SlotId(slot), epoch, first, max(0, first - 4),
                 self.primitives[slot, type][side], 0, type, op, tuple(sorted(numbering.waiting)),
                 [args for args, _ in commands],
                 [body for _, body in commands],
-            ))  # fmt: skip
+            ))
             applied = self.apply(self.owner[slot], record) if side else self.apply_still(slot, record)
             assert applied.answers[0] is not None
             answers.append(answers_of(applied.answers[0]))
@@ -422,7 +422,7 @@ class World:
         answers = []
         for group, epoch, primitive in (
             (self.still[slot], 1, ids[0]), (self.groups[self.owner[slot]], self.epochs[slot], ids[1])
-        ):  # fmt: skip
+        ):
             asked = Query(SlotId(slot), epoch, primitive, 0, type, op, 0, 0, args, body)
             answer = decode_answer(group.applier.query(asked))
             answers.append(answer)
@@ -567,7 +567,7 @@ class World:
                 f"\0{slot}/{type}".encode()
                 for (slot, type), (_, primitive) in self.primitives.items()
                 if self.owner[slot] == at and group.applier.knows(slot, primitive, 0)
-            )  # fmt: skip
+            )
             slots = {int.from_bytes(key[:2]) for key in state} - {GROUP_SLOT}
             assert all(self.owner[slot] == at for slot in slots), "rows are left behind"
 
@@ -577,4 +577,4 @@ def _shapes(state: dict[bytes, bytes], slot: int) -> list[tuple[bytes, int, int]
     return sorted(
         (key[12:15], len(key), len(row)) for key, row in state.items()
         if key[:2] == slot.to_bytes(2, "big") and key[2:12] != HOST_ID.to_bytes()
-    )  # fmt: skip
+    )

@@ -72,7 +72,7 @@ class Probe(Machine):
         "refused": (Code.OVERFLOW, b"no"), "condition": (Code.CONDITION, b"no"), "none": None,
         "text": (0, "text"), "code": (999, b""), "pending": (Code.PENDING, b""), "three": (0, b"", 1),
         "long": (0, b"long" * 20),
-    }  # fmt: skip
+    }
 
     def opened(self, ctx: Context) -> None:
         """Leaves a row."""
@@ -216,7 +216,7 @@ def _fail(ctx: Context, op: int, writes: int, kind: str) -> None:
         else:
             ctx.table(DATA).delete(b"a%d" % at)
     raise {"value": ValueError, "memory": MemoryError, "recursion": RecursionError,
-           "invariant": InvariantViolation}[kind]  # fmt: skip
+           "invariant": InvariantViolation}[kind]
 
 
 def probed(machine: Probe | None = None, limits: ApplierLimits = LIMITS) -> tuple[Group, Client, PrimitiveId]:

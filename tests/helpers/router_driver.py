@@ -32,14 +32,14 @@ class Driver:
         self, cluster: ModelCluster, *, seed: int = 0, settings: SessionSettings | None = None,
         addresses: tuple[str, ...] = ("node1:1",), delay_ms: tuple[int, int] = (1, 3),
         token: Callable[[str], str] | None = None, identity: str = "",
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.random = random.Random(seed)
         self.cluster = cluster
         self.now_ms = 1000
         self.core = SessionCore(
             self.random.randbytes(16), list(addresses), self.random, settings=settings or SessionSettings(),
             token=token, identity=identity,
-        )  # fmt: skip
+        )
         self.delay_ms = delay_ms
         self._sends_early = seed % 2 == 1
         self.unreachable: set[int] = set()
@@ -134,7 +134,7 @@ class Driver:
             self.connections[connection] = ModelConnection(
                 self.cluster, node, lambda data: self._reply(connection, data),
                 lambda: self._ended(connection),
-            )  # fmt: skip
+            )
             self.core.connected(self.now_ms, connection)
 
         self._later(connection, "up", done)

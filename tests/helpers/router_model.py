@@ -210,7 +210,7 @@ class ModelCluster:
             {NodeId(n): NodeInfo(NodeId(n), f"n{n}", f"node{n}:1", f"node{n}:2", b"s" * 16)
              for n in range(1, nodes + 1)},
             infos, owners, [1] * SLOTS,
-        )  # fmt: skip
+        )
         self.groups = {
             group: ModelGroup(group, self.map.slots_of(group), [node for _, node in info.replicas])
             for group, info in infos.items()
@@ -329,7 +329,7 @@ class ModelCluster:
             opening = Open(
                 asked.slot, PrimitiveId(*asked.primitive), asked.partition, found.type,
                 Revision(applier.revision), found.config,
-            )  # fmt: skip
+            )
             self._apply(group, encode_open(opening), None)
 
     def _apply(

@@ -88,7 +88,7 @@ class ModelStreams:
         self.streams.append(stream)
         connection.send(encode_control(
             FrameKind.WATCHING, [request.watch, request.group, stream.marked]
-        ))  # fmt: skip
+        ))
         self._pump(stream)
 
     def lost(self, connection: ModelConnection) -> None:
@@ -130,7 +130,7 @@ class ModelStreams:
                 stream.cursor = found.event_id
                 wanted = found.key.startswith(request.filter) if request.flags & WatchFlag.PREFIX else (
                     found.key == request.filter
-                )  # fmt: skip
+                )
                 if wanted or not found.key:
                     former = None
                     if request.flags & WatchFlag.PREVIOUS and found.previous:
@@ -151,7 +151,7 @@ class ModelStreams:
             others = [
                 other for other in self.streams
                 if other.connection is stream.connection and other.group == stream.group and other.covered
-            ]  # fmt: skip
+            ]
             if others != [stream]:
                 mark = Watermark(stream.group, revision, stream.request.watch)
         else:

@@ -33,7 +33,7 @@ USERS: Final = {
     "reader": (Grant(READ, "", ANY_TYPE, "", True),), "writer": (Grant(WRITE, "", ANY_TYPE, "", True),),
     "owner": (Grant(ADMIN, "", ANY_TYPE, "", True),), "monitor": (EVERYTHING._replace(right=READ),),
     "root": (EVERYTHING,),
-}  # fmt: skip
+}
 WITH_RIGHT: Final = {READ: "reader", WRITE: "writer", ADMIN: "owner"}
 WITHOUT: Final = ("nobody", "revoked", "elsewhere")
 FAR: Final = GroupId(2)
@@ -42,7 +42,7 @@ TOKEN: Final = Token("passing1", "passing", "hash", 1)
 """That of a user whose rights end."""
 TAKING: Final[dict[str, tuple[list[Any], bytes]]] = {
     "lock": ([], b""), "read_write_lock": ([True], b""), "election": ([], b"\xf6"),
-}  # fmt: skip
+}
 """Arguments and body of command 1, which takes a primitive of that type."""
 
 

@@ -110,7 +110,7 @@ class Stage:
         self.watching = NodeWatches(
             here, self.out, self.settings, clients.name_of, clients.caller, lambda: self.partitions.over,
             self.send,
-        )  # fmt: skip
+        )
         self.now_ms = 1000
         self.clients: dict[int, StagedClient] = {}
         applier = self.group.applier
@@ -194,7 +194,7 @@ class StagedClient:
         self.frames: list[int] = []
 
     def watch(self, watch: int, *, after: int = FROM_NOW, flags: int = 0, filter: bytes = b"",
-              credit: int = 1 << 30, **rest: Any) -> None:  # fmt: skip
+              credit: int = 1 << 30, **rest: Any) -> None:
         stage = self.stage
         request = WatchRequest(
             watch, GROUP, stage.slot, EPOCH, *stage.primitive, 0, MapMachine.TYPE, after, flags, filter,

@@ -128,7 +128,7 @@ def main() -> int:
                 "ALLOWED_ADDRESSES": f"127.0.0.1:{port},{cluster.url.partition('://')[2]}",
             },
             sys.argv[1:],
-        )  # fmt: skip
+        )
 
 
 if __name__ == "__main__":

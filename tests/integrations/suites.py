@@ -57,13 +57,13 @@ class Suite:
             command = [
                 str(python), "-m", "pytest", f"--junitxml={report}",
                 *(f"-p{plugin}" for plugin in self.plugins), *self.tests, *arguments,
-            ]  # fmt: skip
+            ]
             programs = (str(python.parent), str(Path(sys.executable).parent), os.environ["PATH"])
             with cluster(self.nodes) as running:
                 variables = {
                     **os.environ, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "QUORATE_URL": running.url,
                     "PATH": os.pathsep.join(programs), **environment(running),
-                }  # fmt: skip
+                }
                 code = subprocess.run(command, cwd=source, env=variables, check=False).returncode
             if code not in (0, 1) or not report.exists():
                 print(f"pytest broke off with exit code {code}")

@@ -104,7 +104,7 @@ def results(sent: list[Any]) -> list[Any]:
 def test_each_pool_runs_tasks_obeys_commands_and_ends_with_all_acknowledged(
     app: Any, start: Start, pool: str, quorate_client: quorate.blocking.Client, quorate_url: str,
     capfd: pytest.CaptureFixture[str],
-) -> None:  # fmt: skip
+) -> None:
     worker = start("w", f"--pool={pool}", "--concurrency=2", "--without-mingle")
     tasks = app.tasks
     assert results([tasks["add"].delay(number, 1) for number in range(20)]) == list(range(1, 21))

@@ -208,7 +208,7 @@ def test_a_url_may_name_certificates(tmp_path: Path) -> None:
     config = ReplicaConfig(
         name="node", data=tmp_path / "node", listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 100}",
         groups=1, tls=Tls(ca, tmp_path / "node.crt", tmp_path / "node.key"),
-    )  # fmt: skip
+    )
     with Replica(config) as replica, shared_client(url, {}), Celery(broker="memory://", backend=url) as app:
         replica.ready(timeout=GUARD_S)
         app.backend.mark_as_done("task", "private")
@@ -240,7 +240,7 @@ def test_a_wait_sees_each_state_without_polling(app: Celery, calls: list[tuple[s
     key = "celery-task-meta-task"
     assert [call for call in calls if call[0] in ("get", "get_many", "watch")] == [
         ("get_many", [key]), ("watch", key),
-    ]  # fmt: skip
+    ]
 
 
 def test_a_time_limit_ends_a_wait_but_not_for_a_finished_task(app: Celery) -> None:
@@ -304,7 +304,7 @@ def test_a_wait_outlasts_a_lost_session_a_deleted_map_and_the_loss_of_each_node(
     faults: list[Callable[[], object]] = [
         lambda: quorate_cluster.end_session(shared_client(quorate_url, {})), entries.delete,
         lambda: lose_node(0), lambda: lose_node(1), lambda: lose_node(2),
-    ]  # fmt: skip
+    ]
 
     def on_message(meta: dict[str, Any]) -> None:
         if faults:

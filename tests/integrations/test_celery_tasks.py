@@ -30,7 +30,7 @@ def app(quorate_url: str) -> Iterator[Any]:
         made.conf.update(
             broker_transport_options={"together": {"shipping": "shop"}}, broker_connection_timeout=GUARD_S,
             task_routes={"ship": "shipping"},
-        )  # fmt: skip
+        )
         yield made
         made.pool.force_close_all()
     shared_client(quorate_url, {}).close()
@@ -86,7 +86,7 @@ def test_tasks_that_wait_are_listed_until_revoked_or_purged(app: Any, quorate_cl
     shop.transact(quorate.celery.step(shop, app.signature("ship", task_id="step", countdown=3600)))
     assert [(task.id, task.name, task.queue) for task in quorate.celery.waiting(app)] == [
         *((name, "bill", "celery") for name in ("small", "large", "kept")), ("step", "ship", "shipping"),
-    ]  # fmt: skip
+    ]
     app.control.revoke("kept", destination=["one@worker"])
     app.control.revoke(["small", "large", "step", "unknown"])
     assert [task.id for task in quorate.celery.waiting(app)] == ["kept"]

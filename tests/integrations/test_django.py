@@ -97,7 +97,7 @@ PAGE: Final = "x" * (1 << 20)
         lambda cache: cache.clear(),
     ],
     ids=["set", "set_many", "delete", "delete_many", "clear"],
-)  # fmt: skip
+)
 def test_the_parts_of_a_large_entry_go_with_it(
     cache: Cache, quorate_client: quorate.blocking.Client, remove: Any
 ) -> None:

@@ -57,7 +57,7 @@ class Pod:
             f"netns add {self.space}", f"link add {veth} type veth peer name eth0 netns {self.space}",
             f"link set {veth} master br0 up", f"-n {self.space} addr add {self.address}/16 dev eth0",
             f"-n {self.space} link set eth0 up", f"-n {self.space} link set lo up",
-        ):  # fmt: skip
+        ):
             subprocess.run(["ip", *line.split()], check=True)
 
     @property
@@ -80,7 +80,7 @@ class Pod:
             "--gid", str(security["runAsGroup"]), "--clearenv", "--proc", "/proc", "--dev", "/dev",
             "--ro-bind", "/etc/ld.so.cache", "/etc/ld.so.cache", "--dir", "/tmp",
             "--ro-bind", str(self.computer.hosts), "/etc/hosts",
-        ]  # fmt: skip
+        ]
         for name in ("lib", "lib64", "bin", "sbin"):
             options += ["--symlink", f"usr/{name}", f"/{name}"]
         for folder in dict.fromkeys(SHARED):
@@ -97,7 +97,7 @@ class Pod:
         found = {
             "PATH": f"{sys.prefix}/bin:/usr/bin", "PYTHONDONTWRITEBYTECODE": "1",
             "KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": str(PORT),
-        }  # fmt: skip
+        }
         for one in self.container.get("env", ()):
             value = one.get("value", "")
             if "valueFrom" in one:
@@ -137,7 +137,7 @@ class Pod:
             token = self.computer.api("POST", f"{root}/serviceaccounts/{account}/token", body)
             ca = self.computer.api("GET", f"{root}/configmaps/kube-root-ca.crt")["data"]["ca.crt"]
             return {"token": token["status"]["token"].encode(), "ca.crt": ca.encode(),
-                    "namespace": self.namespace.encode()}  # fmt: skip
+                    "namespace": self.namespace.encode()}
         assert "emptyDir" in volume, volume
         return {}
 
@@ -209,7 +209,7 @@ class Pod:
         times = {one["type"]: one for one in self.status.get("conditions", ())}
         conditions = []
         for type_, holds in (("Initialized", True), ("ContainersReady", self.is_ready),
-                             ("Ready", self.is_ready)):  # fmt: skip
+                             ("Ready", self.is_ready)):
             former = times.get(type_, {})
             since = former.get("lastTransitionTime") if former.get("status") == str(holds) else _now()
             conditions.append({"type": type_, "status": str(holds), "lastTransitionTime": since})
@@ -221,7 +221,7 @@ class Pod:
                 "image": self.container["image"], "imageID": "source", "state": state,
                 "started": code is None,
             }],
-        }  # fmt: skip
+        }
         if status != self.status:
             self.computer.api("PATCH", f"{self.path}/status", {"status": status}, "merge-patch+json")
             self.status = status
@@ -326,7 +326,7 @@ class Computer:
                     spec.get("selector") and one.namespace == space
                     and spec["selector"].items() <= labels.items()
                     and (one.is_ready or spec.get("publishNotReadyAddresses"))
-                ):  # fmt: skip
+                ):
                     lines.append(f"{one.address} {name}.{space}.svc")
                     if one.pod["spec"].get("subdomain") == name:
                         lines.append(f"{one.address} {one.name}.{name}.{space}.svc")

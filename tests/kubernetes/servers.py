@@ -37,7 +37,7 @@ def alone(module: str) -> None:
         for line in (
             "mount -t tmpfs tmpfs /run", "ip link set lo up", "ip link add br0 type bridge",
             f"ip addr add {ADDRESS}/16 dev br0", "ip link set br0 up",
-        ):  # fmt: skip
+        ):
             subprocess.run(line.split(), check=True)
         return
     command = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -90,7 +90,7 @@ class Servers:
         done = subprocess.run(
             command, env={**os.environ, **homes, "KUBECONFIG": str(self.config)}, input=given, text=True,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
-        )  # fmt: skip
+        )
         assert done.returncode == 0, f"{' '.join(command)}: {done.stdout}"
         return done.stdout
 
@@ -106,7 +106,7 @@ class Servers:
             "clusters": [{"name": "here", "cluster": server}],
             "users": [{"name": "administrator", "user": {"token": TOKEN}}],
             "contexts": [{"name": "here", "context": {"cluster": "here", "user": "administrator"}}],
-        }))  # fmt: skip
+        }))
 
     def _file(self, name: str) -> str:
         return str(self.certificates / name)
@@ -124,13 +124,13 @@ class Servers:
                 f"--service-account-signing-key-file={self._file('server.key')}",
                 "--authorization-mode=RBAC", f"--token-auth-file={self.folder / 'tokens'}",
                 "--service-cluster-ip-range=10.96.0.0/16", f"--cert-dir={self.folder / 'own'}",
-            ]  # fmt: skip
+            ]
         return [
             f"--kubeconfig={self.config}", f"--root-ca-file={self._file('ca.crt')}",
             f"--service-account-private-key-file={self._file('server.key')}",
             "--use-service-account-credentials", "--leader-elect=false", f"--cert-dir={self.folder / 'own'}",
             "--controllers=*,-node-lifecycle-controller",
-        ]  # fmt: skip
+        ]
 
     def start(self, name: str, *more: str) -> None:
         """Starts a program and waits until it serves."""
@@ -138,7 +138,7 @@ class Servers:
             self.running[name] = subprocess.Popen(
                 [name, *self._options(name), *more],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-            )  # fmt: skip
+            )
         if name == "kube-apiserver":
             deadline = time.monotonic() + 120
             while not self._is_ready():

@@ -97,7 +97,7 @@ class Group(NamedTuple):
             replica.term == self.setting.terms or len(replica.log) == self.setting.entries
             or (replica.has is not None and replica.membership == last)
             for replica in self.replicas
-        )  # fmt: skip
+        )
 
     def halves(self, membership: int) -> tuple[Voters, ...]:
         """The sets of voters of which majorities are needed."""
@@ -144,7 +144,7 @@ class Group(NamedTuple):
                 voter for voter in sorted(voters - {number})
                 if not (other := self.replicas[voter]).is_gone and other.term < term
                 and other.position <= replica.position
-            ]  # fmt: skip
+            ]
             for votes in _quorums(halves, number, granting):
                 changes = {voter: self.replicas[voter]._replace(term=term, has=None) for voter in votes}
                 log = (*replica.log, Entry(term, 0, replica.membership))

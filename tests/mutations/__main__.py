@@ -46,11 +46,11 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--results", type=Path, metavar="FILE",
         help="add the results to FILE, and skip bugs that FILE has as noticed",
-    )  # fmt: skip
+    )
     parser.add_argument(
         "--markdown", type=Path, metavar="FILE",
         help=f"writes the table to FILE; where that has the line {BEGIN}, between it and {END}",
-    )  # fmt: skip
+    )
     return parser
 
 

@@ -29,7 +29,7 @@ def _vote_before_sync(patch: Patch) -> None:
 @mutation(
     "vote-request-before-sync", "A candidate asks for votes before its term and its own vote are durable.",
     rule="pitfall 2", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _vote_request_before_sync(patch: Patch) -> None:
     start_election = election.start_election
 
@@ -59,7 +59,7 @@ def _vote_not_persisted(patch: Patch) -> None:
 @mutation(
     "promises-before-sync", "Whatever must wait for a sync leaves at once.", rule="pitfall 2",
     suites=CONSENSUS,
-)  # fmt: skip
+)
 def _promises_before_sync(patch: Patch) -> None:
     take = Replica.ready
 
@@ -76,7 +76,7 @@ def _promises_before_sync(patch: Patch) -> None:
 @mutation(
     "rounds-not-awaited", "The engine lets go what waits for a sync before that is done.", rule="pitfall 2",
     suites=ENGINE,
-)  # fmt: skip
+)
 def _rounds_not_awaited(patch: Patch) -> None:
     def hasty(self: StoreWriter) -> list[Any]:
         found = [wait for _, waits in self._waits for wait in waits]
@@ -89,7 +89,7 @@ def _rounds_not_awaited(patch: Patch) -> None:
 @mutation(
     "earlier-rounds-not-awaited", "A reply waits for the sync of its own round at the most, not for that of"
     " earlier ones: any sync lets the last one go.", rule="pitfall 3", suites=ENGINE,
-)  # fmt: skip
+)
 def _earlier_rounds_not_awaited(patch: Patch) -> None:
     def hasty(self: StoreWriter) -> list[Any]:
         found: list[Any] = []
@@ -104,7 +104,7 @@ def _earlier_rounds_not_awaited(patch: Patch) -> None:
 @mutation(
     "leader-counts-itself-unsynced", "A leader acknowledges its own entries when they are written, not when"
     " they are durable.", rule="pitfall 2", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _leader_counts_itself_unsynced(patch: Patch) -> None:
     take = Replica.ready
 
@@ -121,7 +121,7 @@ def _leader_counts_itself_unsynced(patch: Patch) -> None:
 @mutation(
     "notice-of-an-older-term", "Word that an entry of an earlier term is durable counts for the entry that"
     " took its place.", rule="pitfall 4", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _notice_of_an_older_term(patch: Patch) -> None:
     on_synced = leading.on_synced
 
@@ -134,7 +134,7 @@ def _notice_of_an_older_term(patch: Patch) -> None:
 @mutation(
     "votes-for-shorter-logs", "A vote does not ask whether the candidate's log is as complete.",
     rule="leader completeness", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _votes_for_shorter_logs(patch: Patch) -> None:
     swap(patch, election, "_up_to_date", lambda s, m: True)
 
@@ -142,7 +142,7 @@ def _votes_for_shorter_logs(patch: Patch) -> None:
 @mutation(
     "prevote-takes-the-term", "Whoever is asked for a pre-vote moves to the term that is asked about.",
     rule="pitfall 14", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _prevote_takes_the_term(patch: Patch) -> None:
     on_pre_vote = election.on_pre_vote
 
@@ -157,7 +157,7 @@ def _prevote_takes_the_term(patch: Patch) -> None:
 @mutation(
     "precandidate-keeps-its-leader", "A pre-candidate goes on refusing others for its former leader's sake.",
     rule="pitfall 15", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _precandidate_keeps_its_leader(patch: Patch) -> None:
     ask = election.ask_prevotes
 
@@ -173,6 +173,6 @@ def _precandidate_keeps_its_leader(patch: Patch) -> None:
 @mutation(
     "campaign-before-all-is-applied", "A replica stands though a committed change of membership may not be"
     " applied.", rule="pitfall 17", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _campaign_before_all_is_applied(patch: Patch) -> None:
     swap(patch, election, "may_campaign", lambda s: s.role != Role.LEADER and s.id in s.voters)

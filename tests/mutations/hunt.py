@@ -103,13 +103,13 @@ def _run(suite: str, mutation: str | None, seconds: float, seed: int | None = No
             sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider",
             "-p", "tests.mutations.plugin", "--mutation-seconds", str(limit), "-k", kind.words, *planted,
             *kind.paths,
-        ]  # fmt: skip
+        ]
     else:
         limit = int(seconds) + 1
         only = [] if seed is None else ["--first", str(seed), "--count", "1"]
         command = [
             sys.executable, "-m", "tests.mutations.seeds", suite, "--seconds", str(limit), *planted, *only,
-        ]  # fmt: skip
+        ]
     code, printed, spent = _measured(command, limit * WALL_PARTS)
     if code == 0 or code in (-signal.SIGXCPU, -signal.SIGKILL):
         return _Ran(None, spent)
@@ -128,7 +128,7 @@ def _measured(command: list[str], wall_s: float) -> tuple[int, str, float]:
     process = subprocess.Popen(
         command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
         env={**os.environ, "PYTHONHASHSEED": "0"},
-    )  # fmt: skip
+    )
     killer = threading.Timer(wall_s, process.kill)
     killer.start()
     try:

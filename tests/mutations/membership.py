@@ -20,7 +20,7 @@ from tests.mutations.suites import MEMBERS
 @mutation(
     "learner-counted", "Learners count towards the voters' majority when an entry is committed.",
     rule="pitfall 18", suites=MEMBERS,
-)  # fmt: skip
+)
 def _learner_counted(patch: Patch) -> None:
     def generous(s: State) -> None:
         reached = sorted((p.match for p in s.progress.values()), reverse=True)
@@ -34,7 +34,7 @@ def _learner_counted(patch: Patch) -> None:
 @mutation(
     "joint-membership-skipped", "Voters are replaced in one step, without a joint membership.",
     rule="pitfall 17", suites=MEMBERS,
-)  # fmt: skip
+)
 def _joint_membership_skipped(patch: Patch) -> None:
     honest = steps.next_membership
 
@@ -50,7 +50,7 @@ def _joint_membership_skipped(patch: Patch) -> None:
 @mutation(
     "removed-replica-votes", "A node keeps a replica that was removed from its group, and it goes on voting.",
     rule="pitfall 35", suites=MEMBERS,
-)  # fmt: skip
+)
 def _removed_replica_votes(patch: Patch) -> None:
     def keep(self: Replicas, driver: object, identity: ReplicaIdentity) -> None:
         pass
@@ -62,6 +62,6 @@ def _removed_replica_votes(patch: Patch) -> None:
     "destroyed-before-known",
     "Replicas are destroyed before a majority of the new voters knows the new membership.",
     rule="pitfall 35", suites=MEMBERS,
-)  # fmt: skip
+)
 def _destroyed_before_known(patch: Patch) -> None:
     patch.setattr(Replica, "spread_membership", lambda self: True)

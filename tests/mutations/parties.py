@@ -17,7 +17,7 @@ from tests.mutations.registry import Patch, mutation
 @mutation(
     "member-outlives-its-session", "A member stays in its group when its session ends.", rule="pitfall 28",
     suites=("parties-unit", "group"),
-)  # fmt: skip
+)
 def _member_outlives_its_session(patch: Patch) -> None:
     patch.setattr(GroupMachine, "session_ended", lambda self, ctx, session: True)
 
@@ -25,7 +25,7 @@ def _member_outlives_its_session(patch: Patch) -> None:
 @mutation(
     "reply-of-another-member", "Some senders get a reply before a member has acknowledged the message.",
     rule="a sender gets the reply of the member that handled its message", suites=("parties-unit", "group"),
-)  # fmt: skip
+)
 def _reply_of_another_member(patch: Patch) -> None:
     take = group_machine._take
 
@@ -42,7 +42,7 @@ def _reply_of_another_member(patch: Patch) -> None:
 @mutation(
     "latch-opens-early", "A latch opens when one more client has to count down.",
     rule="nobody passes a latch before its count is 0", suites=("parties-unit", "latch"),
-)  # fmt: skip
+)
 def _latch_opens_early(patch: Patch) -> None:
     put = latch_machine._set
 
@@ -57,7 +57,7 @@ def _latch_opens_early(patch: Patch) -> None:
 @mutation(
     "barrier-opens-early", "A barrier opens when one party is missing.",
     rule="nobody passes a barrier before all parties have come", suites=("parties-unit", "barrier"),
-)  # fmt: skip
+)
 def _barrier_opens_early(patch: Patch) -> None:
     needed = barrier_machine._needed
     patch.setattr(barrier_machine, "_needed", lambda view: max(1, needed(view) - 1))
@@ -66,7 +66,7 @@ def _barrier_opens_early(patch: Patch) -> None:
 @mutation(
     "ids-given-twice", "The last id of some blocks is also the first of the next one.", rule="ids are unique",
     suites=("parties-unit", "id_generator"),
-)  # fmt: skip
+)
 def _ids_given_twice(patch: Patch) -> None:
     apply, last = IdGeneratorMachine.apply, id_generator_machine._last
 

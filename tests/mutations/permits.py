@@ -10,7 +10,7 @@ from tests.mutations.registry import Patch, mutation
 @mutation(
     "permits-from-nowhere", "A request that has to wait is sometimes granted at once.",
     rule="no more permits are held than there are", suites=("permits-unit", "semaphore"),
-)  # fmt: skip
+)
 def _permits_from_nowhere(patch: Patch) -> None:
     acquire = Permits.acquire
 
@@ -30,7 +30,7 @@ def _permits_from_nowhere(patch: Patch) -> None:
 @mutation(
     "downgrade-releases", "A writer that wants to go on reading loses the lock.",
     rule="no writer gets a lock that is downgraded", suites=("permits-unit", "read-write-lock"),
-)  # fmt: skip
+)
 def _downgrade_releases(patch: Patch) -> None:
     release = Permits.release
 
@@ -43,7 +43,7 @@ def _downgrade_releases(patch: Patch) -> None:
 @mutation(
     "withdrawn-request-still-blocks", "Requests behind one that is withdrawn wait for the next release.",
     rule="a waiter that withdraws leaves nothing behind", suites=("permits-unit", "semaphore"),
-)  # fmt: skip
+)
 def _withdrawn_request_still_blocks(patch: Patch) -> None:
     withdraw = Permits.withdraw
 

@@ -71,7 +71,7 @@ def is_noticed(row: Row) -> bool:
     code = pytest.main([
         "-x", "-q", "--tb=no", "-p", "no:cacheprovider", "-p", "tests.mutations.plugin",
         "--mutation", row.name, "-k", f"{test[1]} and ({suite.words})", *_files_with(test[1], suite),
-    ])  # fmt: skip
+    ])
     return code == pytest.ExitCode.TESTS_FAILED
 
 

@@ -19,7 +19,7 @@ from tests.simulation.bare_replicas import BareHost
 @mutation(
     "commit-by-counting-an-old-term", "A leader commits entries of earlier terms by counting replicas.",
     rule="pitfall 1", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _commit_by_counting_an_old_term(patch: Patch) -> None:
     def counting(s: State) -> None:
         index = joint_index([p.match for p in s.incoming], [p.match for p in s.outgoing])
@@ -32,7 +32,7 @@ def _commit_by_counting_an_old_term(patch: Patch) -> None:
 @mutation(
     "readindex-context-reused", "ReadIndex rounds have the same context time and again.", rule="pitfall 5",
     suites=CONSENSUS,
-)  # fmt: skip
+)
 def _readindex_context_reused(patch: Patch) -> None:
     join = ReadRounds.join
 
@@ -46,7 +46,7 @@ def _readindex_context_reused(patch: Patch) -> None:
 @mutation(
     "readindex-before-own-commit", "A leader takes its commit index for the group's before an entry of its"
     " own term is committed.", rule="pitfall 6", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _readindex_before_own_commit(patch: Patch) -> None:
     begin = leading.begin_reads
 
@@ -61,7 +61,7 @@ def _readindex_before_own_commit(patch: Patch) -> None:
 @mutation(
     "readindex-without-a-quorum", "A leader answers a ReadIndex round without asking whether it still leads.",
     rule="pitfall 6", suites=(*CONSENSUS, "deposed"),
-)  # fmt: skip
+)
 def _readindex_without_a_quorum(patch: Patch) -> None:
     begin = ReadRounds.begin
 
@@ -85,7 +85,7 @@ def _cut_at_its_end(s: State, entries: Sequence[Entry]) -> None:
 @mutation(
     "truncation-without-conflict", "A message that ends before the log does cuts it off.", rule="pitfall 9",
     suites=CONSENSUS,
-)  # fmt: skip
+)
 def _truncation_without_conflict(patch: Patch) -> None:
     swap(patch, following, "_merge", _cut_at_its_end)
 
@@ -93,7 +93,7 @@ def _truncation_without_conflict(patch: Patch) -> None:
 @mutation(
     "truncation-below-commit", "A message that was overtaken rewrites what is committed.", rule="pitfall 9",
     suites=CONSENSUS,
-)  # fmt: skip
+)
 def _truncation_below_commit(patch: Patch) -> None:
     on_append = following.on_append
 
@@ -108,7 +108,7 @@ def _truncation_below_commit(patch: Patch) -> None:
 @mutation(
     "follower-commits-all-it-is-told", "A follower takes the leader's commit index beyond what a message"
     " shows to be equal.", rule="pitfall 11", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _follower_commits_all_it_is_told(patch: Patch) -> None:
     on_append = following.on_append
 
@@ -124,12 +124,12 @@ def _follower_commits_all_it_is_told(patch: Patch) -> None:
 @mutation(
     "heartbeat-commit-not-capped", "A heartbeat carries the commit index beyond what the follower is known to"
     " have.", rule="pitfall 11", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _heartbeat_commit_not_capped(patch: Patch) -> None:
     def uncapped(s: State, p: Any, context: int) -> None:
         leading.send(s, Message(
             MessageKind.HEARTBEAT, s.id, p.id, s.term, commit=s.commit, context=context, clock=s.clock,
-        ))  # fmt: skip
+        ))
 
     swap(patch, leading, "_heartbeat", uncapped)
 
@@ -137,7 +137,7 @@ def _heartbeat_commit_not_capped(patch: Patch) -> None:
 @mutation(
     "back-off-by-one", "A leader looks for the place where logs meet one entry at a time.",
     rule="pitfall 12", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _back_off_by_one(patch: Patch) -> None:
     def slow(s: State, p: Any, m: Message) -> None:
         if p.state == leading.ProgressState.PROBE and m.index == p.next - 1:
@@ -151,7 +151,7 @@ def _back_off_by_one(patch: Patch) -> None:
 @mutation(
     "lost-window-not-found-out", "A leader whose window is full of lost messages waits for ever.",
     rule="pitfall 13", suites=CONSENSUS,
-)  # fmt: skip
+)
 def _lost_window_not_found_out(patch: Patch) -> None:
     swap(patch, leading, "_check_window", lambda s, p: None)
 
@@ -159,7 +159,7 @@ def _lost_window_not_found_out(patch: Patch) -> None:
 @mutation(
     "entries-never-arrive", "Replica 1 never takes an entry from another one.", rule="pitfall 13",
     suites=CONSENSUS,
-)  # fmt: skip
+)
 def _entries_never_arrive(patch: Patch) -> None:
     step = Replica.step
 
@@ -173,7 +173,7 @@ def _entries_never_arrive(patch: Patch) -> None:
 @mutation(
     "one-host-applies-differently", "Of replicas without an engine, one applies entries in another way.",
     rule="pitfall 22", suites=("bare",),
-)  # fmt: skip
+)
 def _one_host_applies_differently(patch: Patch) -> None:
     apply = BareHost._apply
 

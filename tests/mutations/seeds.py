@@ -22,7 +22,7 @@ NOTICED: Final = 3
 
 def first_failure(suite: Seeds, count: int, seconds: float = float("inf"), first: int | None = None) -> (
     tuple[int, str] | None
-):  # fmt: skip
+):
     """The first failing seed of ``count``, and its violation; None if none fails within the processor
     time."""
     start = suite.first if first is None else first

@@ -21,7 +21,7 @@ from tests.mutations.suites import MOVES, SESSIONS
 @mutation(
     "epoch-not-checked", "A command counts, whatever epoch its client knows the slot at.", rule="pitfall 33",
     suites=SESSIONS,
-)  # fmt: skip
+)
 def _epoch_not_checked(patch: Patch) -> None:
     apply = Commands.apply
 
@@ -34,7 +34,7 @@ def _epoch_not_checked(patch: Patch) -> None:
 @mutation(
     "freeze-ignores-epochs", "Slots freeze for a move that was decided at another epoch.", rule="pitfall 34",
     suites=MOVES,
-)  # fmt: skip
+)
 def _freeze_ignores_epochs(patch: Patch) -> None:
     freeze = Moves._freeze
 
@@ -49,7 +49,7 @@ def _freeze_ignores_epochs(patch: Patch) -> None:
 @mutation(
     "frozen-slots-served", "The source goes on serving slots that are frozen.", rule="pitfall 34",
     suites=MOVES,
-)  # fmt: skip
+)
 def _frozen_slots_served(patch: Patch) -> None:
     patch.setattr(Slots, "_stop", lambda self, slot: None)
 
@@ -57,7 +57,7 @@ def _frozen_slots_served(patch: Patch) -> None:
 @mutation(
     "left-epochs-forgotten", "A group forgets the epochs of slots that left, so an old move activates twice.",
     rule="pitfall 34", suites=MOVES,
-)  # fmt: skip
+)
 def _left_epochs_forgotten(patch: Patch) -> None:
     release, read = Slots.release, Moves._read
 
@@ -77,7 +77,7 @@ def _left_epochs_forgotten(patch: Patch) -> None:
 @mutation(
     "refusal-forgotten", "The target forgets that it refused a move, and activates it later.",
     rule="pitfall 34", suites=MOVES,
-)  # fmt: skip
+)
 def _refusal_forgotten(patch: Patch) -> None:
     def forgetful(self: Moves, record: Move) -> int:
         is_activated = self._read(record.move).state == MoveState.ACTIVATED
@@ -89,7 +89,7 @@ def _refusal_forgotten(patch: Patch) -> None:
 @mutation(
     "thaws-without-refusal", "The source serves frozen slots again before the target has refused them.",
     rule="pitfall 34", suites=MOVES,
-)  # fmt: skip
+)
 def _thaws_without_refusal(patch: Patch) -> None:
     enter = OutgoingMove._enter
 
@@ -109,7 +109,7 @@ def _thaws_without_refusal(patch: Patch) -> None:
 @mutation(
     "published-before-activated", "Group 0 publishes a move once its slots are frozen.", rule="pitfall 34",
     suites=MOVES,
-)  # fmt: skip
+)
 def _published_before_activated(patch: Patch) -> None:
     enter = OutgoingMove._enter
 
@@ -122,7 +122,7 @@ def _published_before_activated(patch: Patch) -> None:
 @mutation(
     "activation-of-what-is-there", "The target activates slots of which some rows are missing.",
     rule="pitfall 34", suites=MOVES,
-)  # fmt: skip
+)
 def _activation_of_what_is_there(patch: Patch) -> None:
     activate = Moves._activate
 
@@ -141,7 +141,7 @@ def _activation_of_what_is_there(patch: Patch) -> None:
 @mutation(
     "revisions-go-back", "The target goes on at its own revision, though the source's is higher.",
     rule="pitfall 34", suites=MOVES,
-)  # fmt: skip
+)
 def _revisions_go_back(patch: Patch) -> None:
     activate = Moves._activate
 
@@ -156,7 +156,7 @@ def _revisions_go_back(patch: Patch) -> None:
 @mutation(
     "moved-answers-lost", "The deduplication tables stay behind when a slot moves.", rule="pitfall 24",
     suites=MOVES,
-)  # fmt: skip
+)
 def _moved_answers_lost(patch: Patch) -> None:
     def empty(self: SessionTable, number: int, slot: int) -> DeduplicationTable:
         return DeduplicationTable(self._rows, number, slot)
@@ -167,7 +167,7 @@ def _moved_answers_lost(patch: Patch) -> None:
 @mutation(
     "moved-timer-lost", "Timers that are set while a slot is copied do not move with it.",
     rule="pitfall 34", suites=MOVES,
-)  # fmt: skip
+)
 def _moved_timer_lost(patch: Patch) -> None:
     patch.setattr(SlotExport, "_timers_changed", lambda self, rows: None)
 
@@ -175,7 +175,7 @@ def _moved_timer_lost(patch: Patch) -> None:
 @mutation(
     "lease-confirmed-for-frozen-slots", "A group confirms leases under which something is held in slots that"
     " are leaving it.", rule="pitfall 8", suites=MOVES,
-)  # fmt: skip
+)
 def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
     patch.setattr(Applier, "left_at", lambda self, number: 0)
 
@@ -183,7 +183,7 @@ def _lease_confirmed_for_frozen_slots(patch: Patch) -> None:
 @mutation(
     "slots-never-join", "A client treats a cluster of level 8 like one without JOIN.",
     rule="only a fault takes a lock away", suites=("returning",),
-)  # fmt: skip
+)
 def _slots_never_join(patch: Patch) -> None:
     on_map = ClusterUpdates.on_map
     patch.setattr(ClusterUpdates, "on_map", lambda self, now_ms, _, blob: on_map(self, now_ms, [], blob))

@@ -46,7 +46,7 @@ def _send(patch: Patch, changed: Callable[[bytes, bytes], bytes | None]) -> None
 @mutation(
     "session-rows-not-in-snapshots", "Snapshots are sent without the rows of sessions.", rule="pitfall 20",
     suites=SNAPSHOTS,
-)  # fmt: skip
+)
 def _session_rows_not_in_snapshots(patch: Patch) -> None:
     _send(patch, lambda key, row: None if _is_session(key) else row)
 
@@ -54,7 +54,7 @@ def _session_rows_not_in_snapshots(patch: Patch) -> None:
 @mutation(
     "answers-not-in-snapshots", "Snapshots are sent without the stored answers.", rule="pitfall 24",
     suites=SNAPSHOTS,
-)  # fmt: skip
+)
 def _answers_not_in_snapshots(patch: Patch) -> None:
     def changed(key: bytes, row: bytes) -> bytes | None:
         slot = int.from_bytes(key[:2], "big")
@@ -69,7 +69,7 @@ def _answers_not_in_snapshots(patch: Patch) -> None:
 @mutation(
     "snapshot-lacks-a-row", "A part of a snapshot begins a row too late.", rule="pitfall 20",
     suites=SNAPSHOTS,
-)  # fmt: skip
+)
 def _snapshot_lacks_a_row(patch: Patch) -> None:
     make = OutgoingSnapshot._make
 
@@ -98,7 +98,7 @@ class _WithoutSessions:
 @mutation(
     "snapshot-installed-without-sessions", "A received snapshot is installed without the sessions in it.",
     rule="pitfall 20", suites=SNAPSHOTS,
-)  # fmt: skip
+)
 def _snapshot_installed_without_sessions(patch: Patch) -> None:
     stage = IncomingSnapshot.store
     patch.setattr(IncomingSnapshot, "store", lambda self, batch: stage(self, _WithoutSessions(batch)))
@@ -107,7 +107,7 @@ def _snapshot_installed_without_sessions(patch: Patch) -> None:
 @mutation(
     "epoch-used-again", "Received snapshots are all staged under the same epoch.", rule="pitfall 36",
     suites=SNAPSHOTS,
-)  # fmt: skip
+)
 def _epoch_used_again(patch: Patch) -> None:
     stage = IncomingSnapshot.__init__
 
@@ -121,7 +121,7 @@ def _epoch_used_again(patch: Patch) -> None:
 @mutation(
     "kept-values-swept", "A slice of the history that is dropped as a range takes the values with it that its"
     " primitive still has.", rule="what is acknowledged stays", suites=("tables-unit", "history-properties"),
-)  # fmt: skip
+)
 def _kept_values_swept(patch: Patch) -> None:
     sweep = BufferedTable.sweep
     patch.setattr(BufferedTable, "sweep", lambda self, gone, kept: sweep(self, gone, {}))
@@ -130,7 +130,7 @@ def _kept_values_swept(patch: Patch) -> None:
 @mutation(
     "swept-rows-read-again", "Rows that were dropped as a range are still found in the cache.",
     rule="what is seen depends on what was written, never on where it is kept", suites=("tables-unit",),
-)  # fmt: skip
+)
 def _swept_rows_read_again(patch: Patch) -> None:
     drop = BufferedTable.drop_swept
 
@@ -146,7 +146,7 @@ def _swept_rows_read_again(patch: Patch) -> None:
 @mutation(
     "range-written-last", "A range of rows is dropped after what its batch sets, not before.",
     rule="what is acknowledged stays", suites=("store-unit", "tables-unit"),
-)  # fmt: skip
+)
 def _range_written_last(patch: Patch) -> None:
     write = RocksStore.write
 
@@ -170,7 +170,7 @@ def _always_keep(patch: Patch, batch: Any) -> None:
 @mutation(
     "log-kept-beyond-a-snapshot", "The log is kept beyond a snapshot, whether it holds that entry or not.",
     rule="pitfall 20", suites=SNAPSHOTS,
-)  # fmt: skip
+)
 def _log_kept_beyond_a_snapshot(patch: Patch) -> None:
     _always_keep(patch, SimBatch)
     _always_keep(patch, RocksBatch)
@@ -179,7 +179,7 @@ def _log_kept_beyond_a_snapshot(patch: Patch) -> None:
 @mutation(
     "log-cut-beyond-what-is-written", "The log is cut behind the applied index, written or not; followers"
     " write their state late.", rule="the log is cut behind the written applied index", suites=SNAPSHOTS,
-)  # fmt: skip
+)
 def _log_cut_beyond_what_is_written(patch: Patch) -> None:
     patch.setattr(Applying, "flushed_index", property(lambda self: self.applied))
     flush = GroupDriver.flush
@@ -189,7 +189,7 @@ def _log_cut_beyond_what_is_written(patch: Patch) -> None:
 @mutation(
     "applied-index-apart-from-its-data", "The applied index is written with the flush after the one that has"
     " the data.", rule="pitfall 23", suites=STORE,
-)  # fmt: skip
+)
 def _applied_index_apart_from_its_data(patch: Patch) -> None:
     rows_at: dict[int, tuple[Applying, Index]] = {}
 
@@ -206,7 +206,7 @@ def _applied_index_apart_from_its_data(patch: Patch) -> None:
 @mutation(
     "stale-tail-left-behind", "Entries behind a rewritten suffix stay in the store.", rule="pitfall 10",
     suites=STORE,
-)  # fmt: skip
+)
 def _stale_tail_left_behind(patch: Patch) -> None:
     append = RocksBatch.append
 
@@ -220,7 +220,7 @@ def _stale_tail_left_behind(patch: Patch) -> None:
 @mutation(
     "failed-sync-tried-again", "A sync that failed is tried again, and its second success believed.",
     rule="pitfall 39", suites=STORE,
-)  # fmt: skip
+)
 def _failed_sync_tried_again(patch: Patch) -> None:
     class Stubborn:
         """A syncer that retries after a failure."""

@@ -178,7 +178,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "watches-unit": _units("watching", "router_watches", "watching_deletions", "client_watches"),
     "watch": _world(Setting(workloads=("watch",))),
     "watch-log": _world(Setting(workloads=("watch-log", "watch-log-pinned"))),
-}  # fmt: skip
+}
 """By name."""
 
 CONSENSUS: Final = ("transcripts", "consensus-unit", "consensus-properties", "bare", "bare-5", "counter")

@@ -116,7 +116,7 @@ def test_the_command_fails_for_a_bug_that_nothing_noticed(capsys: pytest.Capture
         (["--results", "nowhere/results"], "nowhere/results: there is no directory nowhere"),
         (["--markdown", "nowhere/page.md"], "nowhere/page.md: there is no directory nowhere"),
     ],
-)  # fmt: skip
+)
 def test_bad_arguments_give_a_line(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], arguments: list[str], said: str
 ) -> None:
@@ -133,7 +133,7 @@ def noticed() -> dict[str, str]:
     done = subprocess.run(
         [sys.executable, "-m", "tests.mutations.quick"], cwd=ROOT, check=True, stdout=subprocess.PIPE,
         text=True, env={**os.environ, "PYTHONHASHSEED": "0"},
-    )  # fmt: skip
+    )
     return dict(line.split() for line in done.stdout.splitlines())  # type: ignore[misc]  # two words each
 
 

@@ -63,7 +63,7 @@ def call(*command: str | Path, cwd: Path) -> str:
     done = subprocess.run(
         [str(part) for part in command], cwd=cwd, env=outside, capture_output=True, text=True, timeout=300,
         check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout
 
@@ -116,7 +116,7 @@ def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     call(
         sys.executable, "-m", "pip", "--python", "env/bin/python", "install", "--quiet",
         "--disable-pip-version-check", "--no-compile", "--no-index", wheel, cwd=place,
-    )  # fmt: skip
+    )
     return place / "env/bin"
 
 

@@ -36,7 +36,7 @@ def _named(kind: str) -> str:
 NAMES: Final = {
     MapMachine.TYPE: _named("map"), Counter.TYPE: _named("counter"), SetMachine.TYPE: _named("set"),
     Queue.TYPE: _named("queue"),
-}  # fmt: skip
+}
 
 
 class Kind(NamedTuple):
@@ -114,7 +114,7 @@ SENDS: Final = st.builds(
     Send, back=st.integers(0, 20) | st.just(0), count=st.integers(1, 20) | st.just(BATCH_COMMANDS_MAX),
     acknowledged=st.integers(0, 12), exceptions=st.integers(0, 255), alone=st.booleans(),
     joined=st.booleans(),
-)  # fmt: skip
+)
 DOINGS: Final = st.builds(Do, st.sampled_from(["flush", "reload", "time"]), st.sampled_from([1, 60, 6000]))
 
 
@@ -229,7 +229,7 @@ class Pair:
         Send(5, 9, 3, 0, False, True),
     ],
     0,
-)  # fmt: skip
+)
 def test_batches_do_what_their_commands_do_one_by_one(
     runs: list[tuple[Kind, list[Item]]], steps: list[Send | Do], waiters: int
 ) -> None:

@@ -43,7 +43,7 @@ class Made:
                 call.end_line = line
                 call.result = len(happened) if known and happened[-1][:2] == self._key(call) and (
                     happened[-1][2] == line and random.random() < 0.3
-                ) else None  # fmt: skip
+                ) else None
                 self._add(call)
         for call, _ in running:
             self._add(call)

@@ -255,7 +255,7 @@ DRAWN: Final = {
     "whole queue": ("offer", "offer_many", "poll", "peek", "size", "elements", "clear"),
     "list": ("append", "insert", "get", "set", "pop", "remove", "index", "size", "slice", "clear"),
     "lock": ("acquire", "try_acquire", "try_acquire", "release", "release", "expire", "holder"),
-}  # fmt: skip
+}
 
 
 def history(name: str, seed: int, length: int) -> list[Call]:

@@ -43,10 +43,10 @@ BODIES = st.binary(max_size=300)
 HEADERS = st.tuples(
     st.binary(min_size=16, max_size=16), U64, U16, U32, U64, U64, PRIMITIVES, U16, st.integers(3, 255), U8,
     st.lists(U64, max_size=3).map(tuple),
-)  # fmt: skip
+)
 MESSAGE_FIELDS = (
     "kind", "sender", "receiver", "term", "index", "log_term", "commit", "reject", "hint", "context", "clock",
-)  # fmt: skip
+)
 
 
 @pytest.mark.parametrize(("read", "size"), [(u16_at, 2), (u32_at, 4), (u64_at, 8)])

@@ -26,7 +26,7 @@ from quorate.raftgroup.types import (
 CONFIG = Config(
     election_ticks=6, heartbeat_ticks=2, append_bytes_max=200, inflight_messages_max=3,
     inflight_bytes_max=800, committed_bytes_max=300, tail_bytes_max=600, commit_trail_max=8,
-)  # fmt: skip
+)
 WIRE_MAX = 60
 AFTER_SYNC = {MessageKind.VOTE, MessageKind.VOTE_REPLY, MessageKind.APPEND_REPLY}
 
@@ -63,7 +63,7 @@ class Node:
         self.replica = Replica(
             self.id, self.world.membership, self.hard, self, self.applied, CONFIG,
             random.Random(f"{self.world.seed}/{self.id}/{self.life}"),
-        )  # fmt: skip
+        )
 
     def crash(self) -> None:
         self.log, self.hard = list(self.durable[0]), self.durable[1]
@@ -255,7 +255,7 @@ class World:
                 elif all(node.applied >= goal for node in self.nodes.values()):
                     return
                 elif not any(node.replica and node.replica.term == term and node.replica.role == Role.LEADER
-                             for node in self.nodes.values()):  # fmt: skip
+                             for node in self.nodes.values()):
                     goal = None
         raise AssertionError("no progress after healing")
 

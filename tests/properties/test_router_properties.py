@@ -152,7 +152,7 @@ COMMANDS = st.builds(
     partition=U16, type=st.integers(2, 255), op=st.integers(0, 255),
     exceptions=st.lists(U64, max_size=3).map(tuple), args=st.lists(st.binary(max_size=20), max_size=2),
     body=st.binary(),
-)  # fmt: skip
+)
 
 
 @given(COMMANDS)

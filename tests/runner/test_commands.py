@@ -98,7 +98,7 @@ def run_sample(folder: Path, text: str) -> subprocess.CompletedProcess[str]:
         sys.executable, "-P", compiled.__file__, "-p", "tests.parts", "-p", "tests.seeding", "--part", QUICK,
         "-p", "tests.completeness", "--dist=loadfile", "--max-worker-restart=0", "--tx=popen",
         f"--tx=popen//python={ROOT}/.venv/bin/python", folder,
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.long("laboratory")
@@ -123,7 +123,7 @@ def test_a_worker_that_dies_while_it_imports_fails_the_run(tmp_path: Path, is_co
     ("getattr(pytest.mark, 'interpreted')", "write pytest.mark.interpreted"),
     ("pytest.mark.long('slow')", "the mark long needs one of"),
     ("pytest.mark.long('faults', but_first=True)", "only with parametrize"),
-])  # fmt: skip
+])
 def test_a_mark_that_would_hide_a_test_fails_the_run(tmp_path: Path, mark: str, message: str) -> None:
     done = run_sample(tmp_path, f"import pytest\n@{mark}\ndef test_hidden(): pass")
     assert done.returncode != 0

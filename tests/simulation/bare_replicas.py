@@ -54,7 +54,7 @@ class BareHost:
         self.syncer = SimSyncer(
             world.heap, self.disk, world.seed.stream(f"sync/{node}/{boot}"), done=self._synced,
             failed=lambda: world.stop_failed(node), delay_ms=world.sync_ms[node],
-        )  # fmt: skip
+        )
         self.alive = True
         self.frozen = False
         stored = self.store.replicas()[0]
@@ -66,7 +66,7 @@ class BareHost:
         self.replica = Replica(
             stored.identity.replica, stored.membership, stored.hard_state, self.log, stored.applied,
             world.config, world.seed.stream(f"replica/{node}/{boot}"),
-        )  # fmt: skip
+        )
         world.checks.started(self.replica.id)
         self._held: list[tuple[int, list[Message]]] = []
         """Messages that wait for the sync of their round."""
@@ -148,7 +148,7 @@ class BareHost:
             then()
         while self._refused is None and (ready := self.replica.ready()) is not None:
             self._carry_out(ready.hard_state, ready.entries, ready.messages, ready.messages_after_sync,
-                            ready.committed, ready.must_sync)  # fmt: skip
+                            ready.committed, ready.must_sync)
             for state in ready.reads:
                 self.judge_read(state.index, self._reads.pop(state.context))
             for context in ready.lost_reads:
@@ -158,7 +158,7 @@ class BareHost:
     def _carry_out(
         self, hard_state: HardState | None, entries: Sequence[Entry], now: list[Message],
         later: list[Message], committed: Sequence[Entry], must_sync: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._send(now)
         batch = self.store.batch(self.store.last_round + 1)
         if hard_state is not None:
@@ -226,7 +226,7 @@ class BareWorld(Computers[Message, BareHost]):
     def __init__(
         self, number: int, count: int, fault_ms: int, echo: Callable[[str], None] | None = None,
         plan: Plan | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         heap = Heap()
         trace = Trace(heap, echo)
         super().__init__(heap, trace, Seed(number), count, start_ms=1000, loose=lambda _: True)
@@ -329,7 +329,7 @@ class BareWorld(Computers[Message, BareHost]):
         return (
             len(self.up) == len(self.nodes) and len(states) == 1
             and min(host.replica.applied for host in self.up.values()) > beyond
-        )  # fmt: skip
+        )
 
     def _report(self) -> str:
         return ", ".join(
@@ -341,7 +341,7 @@ class BareWorld(Computers[Message, BareHost]):
 def run_bare(
     number: int, *, count: int = 3, fault_ms: int = 8000, heal_ms: int = 20_000,
     echo: Callable[[str], None] | None = None, plan: Plan | None = None,
-) -> BareWorld:  # fmt: skip
+) -> BareWorld:
     """Runs a seed. ``plan``: these faults instead of those that the seed draws. Raises
     :class:`InvariantViolation` if an invariant does not hold."""
     world = BareWorld(number, count, fault_ms, echo, plan)

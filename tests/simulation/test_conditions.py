@@ -18,7 +18,7 @@ from tests.simulation.noticing import first_violation
 ALONE = Setting(groups=1, fault_ms=4000)
 DEPOSED = Setting(
     groups=1, clients=5, callers=3, workloads=("register", "reads"), faults=("depose", "weather")
-)  # fmt: skip
+)
 
 
 @pytest.mark.long("seeds", but_first=True)
@@ -56,7 +56,7 @@ def noticed(setting: Setting, first: int, count: int) -> str:
 @pytest.mark.parametrize("bug", [
     "condition-not-looked-at", "absence-not-looked-at", "previous-is-the-new-one",
     "counter-compares-with-zero",
-])  # fmt: skip
+])
 def test_planted_conditions_that_do_not_hold_are_noticed(bug: str, monkeypatch: pytest.MonkeyPatch) -> None:
     plant(monkeypatch, bug)
     assert "fits nowhere" in noticed(replace(ALONE, workloads=("conditions",)), 0, 10)

@@ -140,7 +140,7 @@ def test_same_seeds_give_the_same_traces_twice_and_on_two_hash_seeds() -> None:
             input=_file(22),
         ).stdout
         for hashes, where in (("5", []), ("6", ["-P"]))  # -P takes the core that is tested, not the sources.
-    }  # fmt: skip
+    }
     assert len(summaries) == 1
 
 

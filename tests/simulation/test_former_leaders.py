@@ -121,7 +121,7 @@ class Stage:
             number=number, heap=self._heap, trace=self._trace, seed=self._seed, cluster=self.cluster,
             listeners=self._reached[number], timeout_ms=TIMEOUT_MS,
             addresses=[node.client_address for node in self.cluster.founding.nodes],
-        )  # fmt: skip
+        )
 
 
 def holders(number: int) -> int:

@@ -47,7 +47,7 @@ def test_planted_clocks_that_stop_while_their_machine_sleeps_are_noticed(
 
     monkeypatch.setattr(Computers, "set_frozen", asleep)
     setting = replace(READS, callers=4, clients=5, groups=1, faults=("freeze",), fault_ms=6000,
-                      sessions_ms=(5000, 20_000))  # fmt: skip
+                      sessions_ms=(5000, 20_000))
     with pytest.raises(HistoryViolation, match="but must have at least"):
         for seed in (106, *range(60)):  # About one seed in sixty notices it.
             run_seed(seed, setting)

@@ -45,7 +45,7 @@ def test_a_planted_bug_is_shrunk_to_the_faults_that_it_needs(
     number, file = failing_seed(), tmp_path / "seed.json"
     options = ["--groups", "1", "--workloads", "lock", "--fault-ms", "5000", "--heal-ms", "10000",
                "--faults", "client,weather", "--nodes", "3", "--replicas", "3", "--clients", "3",
-               "--callers", "2"]  # fmt: skip
+               "--callers", "2"]
     assert run(["simulate", "--seed", str(number), *options, "--shrink", "--record", str(file)]) == 1
     printed = capsys.readouterr()
     assert f"repeat it with: quorate simulate --replay {file}" in printed.err
@@ -134,7 +134,7 @@ WELL = SeedFile("0.1.0", 3, BUGGY, faults(1), "").encode()
     ({"faults": 3}, "faults is 3"),
     ({"faults": "a"}, "faults is 'a'"),
     ({"faults": ["a"]}, "a fault is an object, not 'a'"),
-])  # fmt: skip
+])
 def test_an_invalid_seed_file_is_refused_with_the_reason(
     change: dict[str, object], said: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -177,7 +177,7 @@ def test_a_missing_or_malformed_seed_file_is_reported(
     (["--seed", "1", "--record", "nowhere/x"], "nowhere/x: there is no directory nowhere"),
     (["--seed", "1", "--history", "nowhere/x"], "nowhere/x: there is no directory nowhere"),
     (["--seed", "1", "--nodes", "1"], "faults need at least two nodes"),
-])  # fmt: skip
+])
 def test_invalid_simulate_options_are_refused_with_the_reason(
     words: list[str], said: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -233,7 +233,7 @@ def test_an_interrupted_run_prints_its_summary(jobs: str) -> None:
     with subprocess.Popen(
         [*command, "--fault-ms", "100", "--workloads", "counter", "-w", "json"], cwd=ROOT, text=True,
         stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-    ) as running:  # fmt: skip
+    ) as running:
         assert running.stderr is not None
         assert "of 5000 seeds" in running.stderr.readline()
         running.send_signal(signal.SIGINT)

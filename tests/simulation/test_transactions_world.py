@@ -20,12 +20,12 @@ from tests.simulation.noticing import first_violation
 ROUGH = Setting(
     workloads=("transactions",), callers=3, fault_ms=4000,
     faults=("move", "crash", "isolate", "transfer_storm", "weather", "client"),
-)  # fmt: skip
+)
 CALM = Setting(workloads=("transactions",), groups=1, callers=3, fault_ms=2000, faults=())
 WANTED = (
     "leader changes", "snapshots", "applied after a move", "repeated", "transact", "read", "single",
     "failed after a change", "taken", "events",
-)  # fmt: skip
+)
 
 
 def counted(seed: int, setting: Setting) -> Counter[str]:
@@ -57,7 +57,7 @@ def counted(seed: int, setting: Setting) -> Counter[str]:
     return workload.counts + verdicts + Counter({
         "leader changes": sum(max(0, len(ledger.leaders) - 1) for ledger in ledgers),
         "snapshots": world.cluster.installed, "applied after a move": len(moved), "repeated": len(repeated),
-    })  # fmt: skip
+    })
 
 
 @pytest.mark.interpreted
@@ -75,7 +75,7 @@ def test_transactions_are_linearizable_across_leaders_moves_snapshots_and_repeti
 @pytest.mark.parametrize(("bug", "said"), [
     ("failed-transaction-not-undone", "fits nowhere"), ("failed-transaction-sends-events", "a watch got"),
     ("step-reads-the-former-state", "fits nowhere"),
-])  # fmt: skip
+])
 def test_planted_bugs_in_transactions_are_noticed(
     bug: str, said: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

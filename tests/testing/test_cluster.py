@@ -168,7 +168,7 @@ def test_nothing_is_left_of_a_program_that_is_ended(number: signal.Signals) -> N
     with subprocess.Popen(
         [sys.executable, "-c", textwrap.dedent(PROGRAM)], stdout=subprocess.PIPE, text=True,
         stderr=subprocess.DEVNULL, env=environment(), start_new_session=True,
-    ) as program:  # fmt: skip
+    ) as program:
         assert program.stdout is not None
         directory, *pids = program.stdout.readline().split()
         assert Path(directory).exists()

@@ -63,7 +63,7 @@ def run(directory: Path, *options: str) -> str:
     done = subprocess.run(
         [sys.executable, "-P", "-m", "pytest", *OPTIONS, *options], cwd=directory, env=environment(),
         capture_output=True, text=True, timeout=2 * GUARD_S, check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 
@@ -79,7 +79,7 @@ def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
     for name, arguments in (("each", ""), ("shared", "(loop_scope='module')")):
         (tmp_path / f"test_{name}_loop.py").write_text(asynchronous(
             f"@pytest.mark.asyncio{arguments}", f"pytest_asyncio.fixture{arguments}", "import pytest_asyncio"
-        ))  # fmt: skip
+        ))
     assert "7 passed" in run(tmp_path)
 
 
@@ -111,7 +111,7 @@ def test_a_test_has_the_same_namespace_in_each_run_only_with_a_chosen_salt(tmp_p
         done = subprocess.run(
             [sys.executable, "-m", "pytest", "-s", *OPTIONS, "--keep-duplicates", *files], cwd=tmp_path,
             env=environment(QUORATE_SALT=salt), capture_output=True, text=True, timeout=GUARD_S, check=True,
-        )  # fmt: skip
+        )
         return re.findall(r"in (test_it-\w+)", done.stdout)
 
     chosen = namespaces("7")

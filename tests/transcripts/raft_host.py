@@ -23,12 +23,12 @@ from quorate.raftgroup.types import (
 )
 
 ROLES = {Role.FOLLOWER: "follower", Role.PRE_CANDIDATE: "pre-candidate", Role.CANDIDATE: "candidate",
-         Role.LEADER: "leader"}  # fmt: skip
+         Role.LEADER: "leader"}
 KINDS = {"prevote": MessageKind.PRE_VOTE, "prevote-reply": MessageKind.PRE_VOTE_REPLY,
          "vote": MessageKind.VOTE, "vote-reply": MessageKind.VOTE_REPLY, "append": MessageKind.APPEND,
          "append-reply": MessageKind.APPEND_REPLY, "heartbeat": MessageKind.HEARTBEAT,
          "heartbeat-reply": MessageKind.HEARTBEAT_REPLY, "timeout-now": MessageKind.TIMEOUT_NOW,
-         "snapshot": MessageKind.SNAPSHOT}  # fmt: skip
+         "snapshot": MessageKind.SNAPSHOT}
 NAMES = {kind: name for name, kind in KINDS.items()}
 
 
@@ -109,7 +109,7 @@ class Host:
         if not unsynced:
             self.held.clear()
         self.replica = Replica(self.id, self.membership, disk.hard, disk, self.applied, self.config,
-                               random.Random(self.id), unsynced=unsynced)  # fmt: skip
+                               random.Random(self.id), unsynced=unsynced)
         self.seen = self.part()
 
     def part(self) -> str:

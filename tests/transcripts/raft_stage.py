@@ -142,7 +142,7 @@ class Stage:
         replica, receiver = _replica(leader), ReplicaId(int(member))
         replica.snapshot_sending(receiver, Index(index))
         part = Message(MessageKind.SNAPSHOT, leader.id, receiver, replica.term, index=Index(index),
-                       log_term=Term(term))  # fmt: skip
+                       log_term=Term(term))
         return self._post([part])
 
     def snapshot_failed(self, number: str, member: str) -> list[str]:
@@ -250,7 +250,7 @@ class Stage:
             needy = ", ".join(map(str, state.snapshot_needed))
             waits = f", needs a snapshot: {needy}" if needy else ""
             lines.append(f"{host.id} is {host.described()}, last {state.last}"
-                         + (f", match {match}" if match else "") + waits)  # fmt: skip
+                         + (f", match {match}" if match else "") + waits)
         return lines
 
     def logs(self, *numbers: str) -> list[str]:
@@ -364,7 +364,7 @@ def _membership(given: dict[str, str]) -> Membership:
     return Membership(*(
         tuple(ReplicaId(int(word)) for word in given.pop(name, "").split(",") if word)
         for name in ("voters", "outgoing", "learners")
-    ))  # fmt: skip
+    ))
 
 
 def _replica(host: Host) -> Replica:
@@ -377,4 +377,4 @@ COMMANDS = (
     "transfer", "leader_down", "unreachable", "ready", "sync", "notice", "deliver", "lose", "wires",
     "settle", "run", "status", "logs", "snapshot", "snapshot_failed", "snapshot_installed",
     "install", "cut_log",
-)  # fmt: skip
+)

@@ -27,7 +27,7 @@ def test_the_core_is_among_what_is_compiled_and_what_has_tasks_is_not() -> None:
     for path in (
         "raftgroup/replica.py", "primitives/host/applier.py", "primitives/machine.py",
         "router/session/core.py", "shards/engine/engine.py",
-    ):  # fmt: skip
+    ):
         assert f"quorate/{path}" in modules
     for path in ("shards/node/driver.py", "router/client/client.py", "primitives/lock.py"):
         assert f"quorate/{path}" not in modules
@@ -65,5 +65,5 @@ def test_no_function_that_is_compiled_gives_one_name_to_errors_of_two_types() ->
         for function in ast.walk(ast.parse((ROOT / path).read_text(encoding="utf-8")))
         if isinstance(function, ast.FunctionDef)
         for name, types in _names_of_errors(function).items() if len(types) > 1
-    ]  # fmt: skip
+    ]
     assert alike == []

@@ -29,7 +29,7 @@ BELOW: Final[dict[str, frozenset[str]]] = {
 ROOMS: Final = (
     "ports", "system", "telemetry", "messages", "group", "store", "snapshots", "access", "watches",
     "balancing", "jobs", "admin", "engine", "process", "peers", "monitoring", "etcd", "node", "offline",
-)  # fmt: skip
+)
 """The folders of ``shards``. Each one may import those before it."""
 
 CONFINED: Final = {"cbor2": "primitives/codec.py", "rocksdict": "shards/store/rocks.py"}
@@ -40,7 +40,7 @@ APART: Final = frozenset({"bench/peers/pipeline.py"})
 WORLD: Final = frozenset({
     "trio", "asyncio", "socket", "select", "selectors", "threading", "time", "logging", "structlog", "random",
     "secrets",
-})  # fmt: skip
+})
 """What reaches the clock, the network, threads, logs or chance."""
 PURE: Final[dict[str, frozenset[str]]] = {
     "raftgroup/*": WORLD | {"anyio", "os", "datetime"},
@@ -250,7 +250,7 @@ def test_a_wrong_door_and_a_loose_file_are_found() -> None:
     tree = {
         "shards/group/a.py": "from quorate.shards.engine import engine", "shards/loose.py": "",
         "shards/engine/b.py": "import quorate.shards.group.a",
-    }  # fmt: skip
+    }
     assert wrong_doors(tree) == ["shards/group/a.py:1: group imports engine", "shards/loose.py"]
 
 

@@ -52,7 +52,7 @@ class WholeCounterMapModel(Model):
                 returned, counts = number(call, call.result), call.op == "size"
                 return looks(lambda state: returned == (
                     len(state[0]) if counts else sum([held for _, held in state[0]])
-                ))  # fmt: skip
+                ))
             case "clear":
                 return Effect(revised(lambda held: frozenset(), _revision(call)), lazy=False)
         key = freeze(call.args[0])

@@ -190,12 +190,12 @@ def _relates(check: EtcdCheck, found: EtcdEntry) -> bool:
     own: Any = {
         EtcdTarget.VERSION: found.version, EtcdTarget.CREATE: found.create_revision,
         EtcdTarget.MOD: found.mod_revision, EtcdTarget.VALUE: found.value, EtcdTarget.LEASE: found.lease,
-    }[check.target]  # fmt: skip
+    }[check.target]
     given: Any = check.value if check.target == EtcdTarget.VALUE else check.number
     return bool({
         EtcdRelation.EQUAL: own == given, EtcdRelation.NOT_EQUAL: own != given,
         EtcdRelation.GREATER: own > given, EtcdRelation.LESS: own < given,
-    }[check.relation])  # fmt: skip
+    }[check.relation])
 
 
 def _read(entries: Entries, asked: EtcdRange) -> EtcdPage:
@@ -207,7 +207,7 @@ def _read(entries: Entries, asked: EtcdRange) -> EtcdPage:
         if one.mod_revision >= asked.min_mod and one.create_revision >= asked.min_create
         and one.mod_revision <= (asked.max_mod or one.mod_revision)
         and one.create_revision <= (asked.max_create or one.create_revision)
-    ]  # fmt: skip
+    ]
     if asked.flags & EtcdFlag.REVERSE:
         found.reverse()
     if asked.flags & EtcdFlag.KEYS_ONLY:

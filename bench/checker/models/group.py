@@ -52,7 +52,7 @@ def _as_lock(call: Call) -> Call:
     found = Call(
         call.process, call.start_us, call.kind, call.name, _AS_LOCK.get(call.op, call.op),
         [] if call.op in _AS_LOCK else call.args, call.read, call.extra, call.line,
-    )  # fmt: skip
+    )
     found.end_line, found.end_us, found.outcome = call.end_line, call.end_us, call.outcome
     found.result, found.error, found.position = call.result, call.error, call.position
     return found

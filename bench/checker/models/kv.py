@@ -42,7 +42,7 @@ def spelled(
 ) -> list[Any]:
     """The arguments of a transaction, as histories have them."""
     return [[words for check in checks for words in _check_words(check)],
-            [_step_words(step) for step in then], [_step_words(step) for step in otherwise]]  # fmt: skip
+            [_step_words(step) for step in then], [_step_words(step) for step in otherwise]]
 
 
 def _check_words(check: Check) -> list[list[Any]]:
@@ -223,7 +223,7 @@ def _transaction(call: Call) -> Transaction:
         return Transaction(
             gone, [_made_step(call, ["remove", key])], [],
             lambda held, results: truth(call) is (held and results[0]),
-        )  # fmt: skip
+        )
     put = [_made_step(call, ["put", *args[:2]])]
     if call.op == "put":
         return Transaction([], put, [], lambda held, results: True)
@@ -266,14 +266,14 @@ def _fits(mine: Any, got: Any) -> bool:
         return (
             isinstance(got, dict) and freeze(got["value"]) == mine.value and got["changes"] == mine.changes
             and mine.revision in (None, got["revision"]) and mine.created in (None, got["created"])
-        )  # fmt: skip
+        )
     if not isinstance(mine, tuple):
         return bool(mine is got)
     items = got["items"] if isinstance(got, dict) else []
     return len(items) == len(mine) and all(
         freeze(key) == entry.key and _fits(entry, shown)
         for entry, (key, shown) in zip(mine, items, strict=True)
-    )  # fmt: skip
+    )
 
 
 def _outcomes(entries: Entries, checks: Sequence[Any]) -> list[bool]:

@@ -186,7 +186,7 @@ def order(moves: Sequence[Move]) -> list[Move]:
         moves = [
             move for move in moves
             if not (move.call.is_unknown and move.call.op in OFFERS and seen.isdisjoint(offered(move.call)))
-        ]  # fmt: skip
+        ]
     pairs = _pairs(moves)
     # Later elements may overtake one that an unknown call took and puts back.
     strict = not any(move.call.op in TAKES and move.call.is_unknown for move in moves)

@@ -73,7 +73,7 @@ class PermitsModel(Model):
         if call.is_unknown:
             return Effect(lambda state: tuple(
                 one._replace(loose=tuple(sorted((*one.loose, permits)))) for one in _free(state, permits)
-            ))  # fmt: skip
+            ))
         if call.result is None and call.op.startswith("try_"):
             if self._is_crowded(call):
                 return Effect(lambda state: (state,))

@@ -196,7 +196,7 @@ def _if_applied(call: Call, steps: Sequence[_Placed]) -> list[tuple[int, Step]]:
     return [
         (one.part, _or_from_limbo(_unknown(call, one)) if one.step[2] == "poll" else _unknown(call, one))
         for one in steps if not is_query(one.step)
-    ]  # fmt: skip
+    ]
 
 
 def _or_from_limbo(poll: Step) -> Step:

@@ -145,7 +145,7 @@ class Backend(BaseKeyValueStoreBackend):
     def _store_result(
         self, task_id: str, result: Any, state: str, traceback: str | None = None, request: Any = None,
         **kwargs: Any,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         meta = self._get_result_meta(result=result, state=state, traceback=traceback, request=request)
         ttl = self._failure_ttl if state == states.FAILURE else self._ttl
         if getattr(request, "chord", None):  # The body needs the result, however long the header takes.
@@ -224,7 +224,7 @@ class Backend(BaseKeyValueStoreBackend):
     def wait_for_pending(
         self, result: Any, callback: Callable[..., object] | None = None, propagate: bool = True,
         **options: Any,
-    ) -> Any:  # fmt: skip
+    ) -> Any:
         """Implements ``AsyncResult.get``."""
         meta = self.wait_for(result.id, **options)
         result._maybe_set_cache(meta)
@@ -256,7 +256,7 @@ class Backend(BaseKeyValueStoreBackend):
         no_ack: bool = True, on_message: Callable[[Meta], object] | None = None,
         on_interval: Callable[[], object] | None = None, max_iterations: int | None = None,
         READY_STATES: Collection[str] = states.READY_STATES,
-    ) -> Iterator[tuple[str, Meta]]:  # fmt: skip
+    ) -> Iterator[tuple[str, Meta]]:
         """Yields the ids and records of tasks as they finish. Calls ``on_message`` with each state that it
         sees, and ``on_interval`` every ``interval`` seconds, both in the calling thread. Raises Celery's
         TimeoutError after ``timeout`` seconds. Ends after ``max_iterations`` intervals."""

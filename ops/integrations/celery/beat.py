@@ -213,7 +213,7 @@ class Scheduler(beat.Scheduler):
                 self._added[name] = self.Entry(
                     name, entry.task, schedule=entry.schedule(self.app), args=entry.args, kwargs=entry.kwargs,
                     options=entry.options, app=self.app,
-                )  # fmt: skip
+                )
             except (OverflowError, ValueError) as error:
                 _report_invalid(name, error)
 
@@ -333,7 +333,7 @@ class Scheduler(beat.Scheduler):
             logger.warning(
                 "beat: missed run %d of %r at %s (%s): the task %s may not have been sent",
                 run.number, run.entry, run.at, run.reason, run.task_id,
-            )  # fmt: skip
+            )
             self._trim_missed()
 
     def _trim_missed(self) -> None:

@@ -133,7 +133,7 @@ class Timetable:
         self, name: str, task: str, *, every: float | timedelta | None = None, cron: str | None = None,
         timezone: str | None = None, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None,
         options: Mapping[str, Any] | None = None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Adds or replaces an entry. It takes the place of an entry of that name in ``beat_schedule``.
 
         Give either ``every``, in seconds, or ``cron``, five fields as in a crontab file. ``timezone`` is that

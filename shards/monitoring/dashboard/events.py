@@ -11,13 +11,13 @@ TOGETHER_S: Final = 3.0
 _OF_CLUSTER: Final = frozenset((
     "joined", "state", "removed", "move", "moved", "groups added", "groups removed", "level", "paused",
     "resumed",
-))  # fmt: skip
+))
 """All nodes note these, so only this one's are shown."""
 _ABOUT_PEERS: Final = frozenset(("connected", "disconnected"))
 _STATES: Final = {
     "active": "is an active member", "spare": "is a spare", "leaving": "is being removed",
     "lost": "was declared lost; its replicas are replaced",
-}  # fmt: skip
+}
 
 
 class Feed:
@@ -34,7 +34,7 @@ class Feed:
     def add(
         self, now_s: float, node: str, events: Sequence[Mapping[str, Any]], names: Mapping[int, str], *,
         is_own: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         """Adds the newest events of a node. ``names``: those of all nodes, by id."""
         for event in events:
             kind, at_s = event["kind"], now_s - event["ms_ago"] / 1000

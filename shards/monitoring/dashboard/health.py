@@ -30,7 +30,7 @@ _SLOW_PARTS: Final = {
         "If other leaders do not wait, its own network is slow.",
     ),
     "queue_ms": _BUSY, "wait_ms": _BUSY,
-}  # fmt: skip
+}
 """What operators read about slow calls, by their :func:`longest_part`: what is slow, and how to find out
 why."""
 
@@ -58,7 +58,7 @@ def reasons(
     own: str, nodes: Sequence[Mapping[str, Any]], groups: Sequence[Mapping[str, Any]],
     leaderless: Sequence[int], cluster: Mapping[str, Any] | None, circles: int,
     settings: Mapping[str, Any] = MappingProxyType({}), slow: Iterable[Mapping[str, Any]] = (),
-) -> list[Reason]:  # fmt: skip
+) -> list[Reason]:
     """All reasons, the worst first. ``own``: the node that shows the page. ``leaderless``: the groups without
     a leader. ``cluster``: what the leader of group 0 says, or None if it does not answer.
     ``settings``: the last ``backup``, the namespaces that are ``full``, and the ``unused_level`` that all
@@ -70,7 +70,7 @@ def reasons(
         found.append(Reason(
             "info", f"{subject} for each other, and nothing has changed for {LASTING_S:.0f} s.",
             "This is a deadlock if a task in each of them holds one lock and waits for the next.", "waiting",
-        ))  # fmt: skip
+        ))
     if cluster is not None:
         found += _about_changes(cluster)
         found += _about_lost(cluster, leaderless)
@@ -88,7 +88,7 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
         found.append(Reason(
             "bad", f"{own} reaches only {len(nodes) - len(away)} of {len(nodes)} nodes.",
             "It may be cut off while the others serve: ask another node, too.", "nodes",
-        ))  # fmt: skip
+        ))
     if away:
         is_one = len(away) == 1
         known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
@@ -98,13 +98,13 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
             "".join(f"{why[0].upper()}{why[1:]}. " for why in causes) +
             f"Groups with a replica there have {'one copy' if is_one else 'copies'} less. "
             f"Start {'it' if is_one else 'them'} again, or replace {'it' if is_one else 'them'}.", "nodes",
-        ))  # fmt: skip
+        ))
     older = [node["name"] for node in nodes if node.get("is_older")]
     if older:
         found.append(Reason(
             "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
             "When all nodes are upgraded, run `quorate cluster upgrade`.", "nodes",
-        ))  # fmt: skip
+        ))
     up = {node["name"] for node in nodes if node["up"]}
     pairs: set[frozenset[str]] = set()
     for node in nodes:
@@ -115,13 +115,13 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
                 found.append(Reason(
                     "warning", f"{node['name']} and {peer} have no connection, though both are up.",
                     f"{why[0].upper()}{why[1:]}.", "nodes",
-                ))  # fmt: skip
+                ))
         for name, problem in node["problems"]:
             if name == "disk":
                 found.append(Reason(
                     "warning", f"The disk of {node['name']} is full.",
                     "The node takes no new data until there is space; reads succeed.", "nodes",
-                ))  # fmt: skip
+                ))
             elif name != "groups":  # Those are listed with the groups.
                 found.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
         for warning in node.get("warnings", ()):
@@ -133,23 +133,23 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
             found.append(Reason(
                 "warning", f"The disk of {node['name']} has only {share:.0f} % free.",
                 "A node whose disk is full takes no new data.", "nodes",
-            ))  # fmt: skip
+            ))
         if node["connections"] and node["connections"] > CONNECTIONS_MAX * node["connections_max"]:
             found.append(Reason(
                 "warning", f"{node['name']} has {node['connections']} of {node['connections_max']} clients.",
                 "At the limit it refuses new ones.", "nodes",
-            ))  # fmt: skip
+            ))
         for alarm in node["alarms"]:
             found.append(Reason(
                 "bad", f"The machine {alarm['machine']!r} is stopped on {node['name']}.",
                 "Its replicas differ.", "nodes",
-            ))  # fmt: skip
+            ))
         for one in node.get("differing", ()):
             found.append(Reason(
                 "bad", f"The replicas of group {one['group']} differ: {one['differs']}.",
                 "What a client reads may depend on the node. Repair it as the guide says: "
                 "docs/operations.md#repair-a-replica.", "groups",
-            ))  # fmt: skip
+            ))
     return found
 
 
@@ -160,7 +160,7 @@ def _about_groups(groups: Sequence[Mapping[str, Any]], leaderless: Sequence[int]
         found.append(Reason(
             "bad", f"{_groups(leaderless)} {'has' if one else 'have'} no leader.",
             f"Calls to {'it' if one else 'them'} wait.", "groups",
-        ))  # fmt: skip
+        ))
     lagging = [group["group"] for group in groups if group["behind"] > LAG_MAX]
     if lagging:
         found.append(Reason(
@@ -174,7 +174,7 @@ def _about_changes(cluster: Mapping[str, Any]) -> list[Reason]:
     if cluster["paused"]:
         found.append(Reason(
             "warning", "The balancer is paused.", "Lost replicas are not replaced. `quorate resume` ends it.",
-        ))  # fmt: skip
+        ))
     if cluster["moves"]:
         count = sum(move["slots"] for move in cluster["moves"])
         found.append(Reason("info", f"{count:,} slots are on their way to another group.", "", "slots"))
@@ -195,7 +195,7 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
                 "If a group has no leader, start the node again with its old directory.", "nodes",
             ) for node in cluster["nodes"]
             if node["state"] == "lost" and node["replicas"] and not node["connected"]
-        ]  # fmt: skip
+        ]
     active = [node for node in cluster["nodes"] if node["state"] == "active"]
     if len(active) >= cluster["replicas"]:
         return []
@@ -205,14 +205,14 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
             "warning" if len(active) == 1 else "info",
             f"Each group has only {len(active)} of {cluster['replicas']} copies.",
             "`quorate member add` prints the command that starts another node.", "nodes",
-        )]  # fmt: skip
+        )]
     return [
         Reason(
             "warning", f"{node['name']} is lost, and no node has taken its place.",
             "Groups with a replica there have one copy less. "
             f"`quorate member replace {node['name']}` prints the command that starts a new one.", "nodes",
         ) for node in lost
-    ]  # fmt: skip
+    ]
 
 
 def _about_settings(settings: Mapping[str, Any]) -> list[Reason]:
@@ -221,7 +221,7 @@ def _about_settings(settings: Mapping[str, Any]) -> list[Reason]:
         found.append(Reason(
             "info", "All nodes run the new release, but the cluster does not use its features yet.",
             "`quorate cluster upgrade` switches them on. Then no node can go back.",
-        ))  # fmt: skip
+        ))
     backup = settings.get("backup")
     if backup and backup["error"] is not None:
         saved = backup["saved"]
@@ -230,13 +230,13 @@ def _about_settings(settings: Mapping[str, Any]) -> list[Reason]:
             "warning", f"The last backup failed on {backup['node']}: {why}.",
             "There is none yet." if saved is None else
             f"The latest one that succeeded is of {time.strftime('%Y-%m-%d %H:%M', time.gmtime(saved))} UTC.",
-        ))  # fmt: skip
+        ))
     for namespace, kinds in settings.get("full", {}).items():
         name = f"The namespace {namespace!r}" if namespace else "The default namespace"
         found.append(Reason(
             "warning", f"{name} has reached its quota of {' and '.join(kinds).replace('_', ' ')}.",
             "Calls that need more are refused. `quorate quota ls` tells more.",
-        ))  # fmt: skip
+        ))
     return found
 
 
@@ -256,7 +256,7 @@ def _about_slow(slow: Iterable[Mapping[str, Any]]) -> list[Reason]:
             reasons.append(Reason(
                 "warning", f"{text.format(node)}: {causes.total():,} slow calls in the last minute.",
                 more, "slow",
-            ))  # fmt: skip
+            ))
     return reasons
 
 

@@ -58,7 +58,7 @@ class Load:
                 round(one.refused, 1),
             ]
             for second, one in sorted(self._seconds.items()) if second <= now_s - LATE_S
-        }  # fmt: skip
+        }
 
 
 def quantile(buckets: Sequence[float], share: float) -> float | None:

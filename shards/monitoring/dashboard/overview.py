@@ -53,7 +53,7 @@ class Overview:
         self, now_s: float, nodes: Sequence[Mapping[str, Any]], connected: Container[int],
         new: Mapping[int, Mapping[str, Any]], cluster: Mapping[str, Any] | None,
         contended: Sequence[Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
-    ) -> Sections:  # fmt: skip
+    ) -> Sections:
         """Takes the nodes of the cluster, those that are connected, the answer of each that gave one, what
         the leader of group 0 says, the contended partitions, and the nodes of each group's replicas. Returns
         the new state of all sections."""
@@ -62,7 +62,7 @@ class Overview:
         answers = {
             node: answer for node, (at_s, answer) in self._answers.items()
             if node in connected and now_s - at_s < PATIENCE_S
-        }  # fmt: skip
+        }
         statuses = {node: answer["status"] for node, answer in answers.items()}
         elapsed_s = now_s - self._before_s
         page = frame(nodes, statuses, self._before if elapsed_s < PAUSE_S else None, elapsed_s)
@@ -80,7 +80,7 @@ class Overview:
                 {**row, "up": row["up"] or (row["node"] in older and row["node"] in connected)},
                 answers.get(row["node"]), self._members.get(row["node"]), is_older=row["node"] in older,
             ) for row in page["nodes"]
-        ]  # fmt: skip
+        ]
         waiting = dict(pair for answer in answers.values() for pair in answer["waiting"])
         groups = {
             row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]
@@ -91,7 +91,7 @@ class Overview:
         settings = {
             **_settings(answers.values()),
             "unused_level": unused_level(levels, None if cluster is None else cluster.get("level")),
-        }  # fmt: skip
+        }
         slow = [call for call in self._slow.values() if now_s - call["at"] < SLOW_S]
         locked = circles(self._lasting.of(now_s, contended))
         self.sections = {
@@ -110,7 +110,7 @@ class Overview:
             "nodes": shown, "groups": groups, "load": self._load.shown(now_s),
             "events": dict(self._feed.shown), "slow": dict(self._slow),
             "contended": list(contended), "circles": locked,
-        }  # fmt: skip
+        }
         return self.sections
 
     def _remember(
@@ -138,7 +138,7 @@ def _settings(answers: Collection[Mapping[str, Any]]) -> Mapping[str, Any]:
     is_scheduled = any(answer.get("saves_backups") for answer in answers)
     return {
         "backup": latest["status"].get("backup") if is_scheduled else None, "full": latest.get("full", {})
-    }  # fmt: skip
+    }
 
 
 def _led(
@@ -149,7 +149,7 @@ def _led(
     followers counts, too. A group of which no node tells has none if all its nodes are down."""
     found = {
         group: any(node in connected for node in nodes) for group, nodes in replicas.items()
-    }  # fmt: skip
+    }
     seen: dict[int, bool] = {}
     for status in statuses.values():
         for one in status["groups"]:
@@ -176,13 +176,13 @@ def _incomplete(
             applied.get((node, group), -LAG_MAX - 1) < commits.get(group, 0) - LAG_MAX
             for node in nodes if node not in partial
         )
-    ]  # fmt: skip
+    ]
 
 
 def _node(
     row: Mapping[str, Any], answer: Mapping[str, Any] | None, member: Mapping[str, Any] | None, *,
     is_older: bool,
-) -> dict[str, Any]:  # fmt: skip
+) -> dict[str, Any]:
     known: Mapping[str, Any] = {} if answer is None else answer
     status: Mapping[str, Any] = known.get("status", {})
     return {
@@ -194,7 +194,7 @@ def _node(
         "connections": known.get("connections"), "connections_max": known.get("connections_max"),
         "dashboard": known.get("dashboard"), "release": known.get("release"),
         "alarms": status.get("alarms", []), "differing": status.get("differing", []), "is_older": is_older,
-    }  # fmt: skip
+    }
 
 
 def changes(before: Sections, now: Sections) -> Sections:
@@ -210,7 +210,7 @@ def changes(before: Sections, now: Sections) -> Sections:
         found[name] = {
             "rows": {key: row for key, row in section.items() if former.get(key) != row},
             "gone": [key for key in former if key not in section],
-        }  # fmt: skip
+        }
     return found
 
 

@@ -28,7 +28,7 @@ HEADERS: Final = {
     "content-security-policy": POLICY, "x-content-type-options": "nosniff", "x-frame-options": "DENY",
     "referrer-policy": "no-referrer", "cross-origin-resource-policy": "same-origin",
     "cross-origin-opener-policy": "same-origin", "cache-control": "no-store",
-}  # fmt: skip
+}
 QUESTION_S: Final = 8.0
 """Below the time that the port gives to a request."""
 _RETRY_S: Final = 0.25
@@ -36,7 +36,7 @@ _RETRY_S: Final = 0.25
 _TYPES: Final = {
     "html": "text/html; charset=utf-8", "css": "text/css; charset=utf-8",
     "js": "text/javascript; charset=utf-8", "svg": "image/svg+xml",
-}  # fmt: skip
+}
 
 Ask = Callable[[dict[str, Any]], Awaitable[Any]]
 
@@ -52,19 +52,19 @@ class Pages:
             "primitives": questions.primitives, "primitive": questions.primitive, "slots": questions.slots,
             "sessions": questions.sessions, "session": questions.session, "clients": questions.clients,
             "group": questions.group,
-        }  # fmt: skip
+        }
         self._changes: Final[dict[str, Callable[[Client, dict[str, Any]], Awaitable[Any]]]] = {
             "move-leader": questions.move_leader, "move-slots": questions.move_slots,
             "end-session": questions.end_session,
-        }  # fmt: skip
+        }
         self._files: Final = {
             entry.name: entry.read_bytes() for entry in (files(__package__) / "assets").iterdir()
             if entry.name.rpartition(".")[2] in _TYPES
-        }  # fmt: skip
+        }
         self.routes: Final = [
             Route("/", self._file), Route("/assets/{name}", self._file), Route("/api/live", self._live),
             Route("/api/{name}", self._read), Route("/api/{name}", self._change, methods=["POST"]),
-        ]  # fmt: skip
+        ]
 
     async def _file(self, request: Request) -> Response:
         name = request.path_params.get("name", "index.html")

@@ -42,7 +42,7 @@ class Questions:
             listing = client.primitives(
                 _text(arguments, "prefix"), _text(arguments, "type") or None,
                 namespace=_text(arguments, "namespace"),
-            )  # fmt: skip
+            )
             async for one in listing:
                 found.append({"name": one.name, "type": one.type, "partitions": one.partitions})
                 if len(found) > NAMES_MAX:
@@ -51,7 +51,7 @@ class Questions:
             raise WrongQuestion(str(error)) from None
         return {
             "names": found[:NAMES_MAX], "more": len(found) > NAMES_MAX, "types": sorted(names().values()),
-        }  # fmt: skip
+        }
 
     async def primitive(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """``namespace`` and ``name``: the primitive, who holds it and who waits."""
@@ -70,7 +70,7 @@ class Questions:
             "found": True, "name": answer["name"], "namespace": answer["namespace"], "type": answer["type"],
             "created": answer["created"], "deleting": answer["deleting"], "pinned": answer["pinned"],
             "partitions": answer["partitions"], "size": size, "claims": claims,
-        }  # fmt: skip
+        }
 
     async def group(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """``group``: what its leader says about it."""
@@ -102,7 +102,7 @@ class Questions:
         self._ids.shorten_all(sessions, "id")
         return {"sessions": sessions, "more": not is_whole, "clients": await self._clients(
             client, [one["id"] for one in sessions]
-        )}  # fmt: skip
+        )}
 
     async def session(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """``id``: a session, and the primitives that it holds or waits for."""
@@ -128,7 +128,7 @@ class Questions:
         return {
             "found": bool(answer), "sessions": registered, "held": held,
             "clients": await self._clients(client, others | {self._ids.shorten(session)}),
-        }  # fmt: skip
+        }
 
     async def clients(self, arguments: Mapping[str, Any]) -> dict[str, Any]:
         """``ids``, parted by commas: what the clients of these sessions call themselves."""

@@ -68,7 +68,7 @@ def test_processor_time_is_split_by_thread() -> None:
     after = {
         1: ThreadTimes("python", 3.0, 1.5), 2: ThreadTimes("rocksdb:low", 0.75, 0.25),
         3: ThreadTimes("python", 0.25, 0.5),
-    }  # fmt: skip
+    }
     found = between(1, before, after)
     assert found == Account(user=2.0, system=0.5, sync=0.75, rocksdb=0.5)
     assert add([found, Account()], 0.5).total == found.total / 2
@@ -93,7 +93,7 @@ def test_samples_divide_only_the_time_within_the_program() -> None:
 
 def test_the_table_has_a_column_for_each_process_and_a_sum() -> None:
     load = Loaded(callers=64, operations_per_second=1000, p50_ms=1, nodes=3,
-                  parts=[part(CLIENT), part(LEADER, apply=1), part(OTHER)])  # fmt: skip
+                  parts=[part(CLIENT), part(LEADER, apply=1), part(OTHER)])
     assert load.whole == 4 * 14, "each of the two other nodes counts"
     shown = section(Budget(began="now", command="c", machine=MACHINE, product="p", profiler="", loads=[load]))
     assert list(shown.head) == ["µs a write", "64: client", "64: leading node", "64: other node"]

@@ -65,7 +65,7 @@ def test_repeats_are_grouped_by_subject_and_shape() -> None:
     found = group([*mine, *of_rates(7, subject="etcd")])
     assert [(one.subject, one.shape.callers, len(one.measurements)) for one in found] == [
         ("quorate", 64, 3), ("quorate", 16, 1), ("etcd", 64, 1),
-    ]  # fmt: skip
+    ]
     rates = found[0].figures[THROUGHPUT.name]
     assert (rates.median, rates.low, rates.high) == (200, 100, 300)
 
@@ -175,12 +175,12 @@ def test_differing_machines_versions_and_failures_are_noted() -> None:
     new = msgspec.structs.replace(
         run(repeats=1), machine=msgspec.structs.replace(MACHINE, cores=8),
         subjects=[SubjectInfo(name="quorate", title="Quorate", version="2")],
-    )  # fmt: skip
+    )
     notes = compare_runs(a_run(), new).notes
     assert notes == [
         "the machines differ: cores was 2, now 8", "quorate: version 1 before, 2 now",
         "new: measurements of nats, lock that failed: 1",
-    ]  # fmt: skip
+    ]
 
 
 def test_the_base_is_compared_with_each_other_system_of_a_run() -> None:
@@ -228,7 +228,7 @@ def test_json_has_every_figure_with_its_ranges(ran: Ran, tmp_path: Path) -> None
         one for one in shown["figures"]
         if (one["subject"], one["figure"]) == ("quorate", P50.name)
         and one["shape"] == msgspec.to_builtins(Shape(workload="read", callers=64))
-    )  # fmt: skip
+    )
     assert line["verdict"] == "better"
     assert line["old"]["repeats"] == 3
     assert line["old"]["low"] <= line["old"]["median"] <= line["old"]["high"]
@@ -273,7 +273,7 @@ def test_runs_with_nothing_in_common_fail(ran: Ran, tmp_path: Path) -> None:
     code, _, err = ran(old, new)
     assert (code, err) == (
         1, "quorate: there is nothing to compare: the two sides have no figure in common\n"
-    )  # fmt: skip
+    )
 
 
 # --- Files --------------------------------------------------------------------------------------------

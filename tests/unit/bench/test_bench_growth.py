@@ -139,7 +139,7 @@ def a_growth() -> Growth:
                      for at in range(6)],
         )],
         load=loads, idle=[Idle(groups=16, seconds=20, resident_mb=[60, 61, 62], cpu_percent=[1, 2, 3])],
-    )  # fmt: skip
+    )
 
 
 @pytest.fixture(scope="module")
@@ -160,7 +160,7 @@ def test_bytes_are_shown_in_multiples_of_the_value_with_the_target(shown: dict[s
     assert [note.partition("callers: ")[2] for note in shown["bytes"].notes] == ["4.00, met."]
     growth = a_growth()
     growth.bytes = [Written(value_bytes=128, puts=10, seconds=1, nodes=1, wal_bytes=10 * 128 * 6,
-                            flushed_bytes=0, compacted_bytes=0, kernel_bytes=None)]  # fmt: skip
+                            flushed_bytes=0, compacted_bytes=0, kernel_bytes=None)]
     worse = next(one for one in sections(growth) if one.name == "bytes")
     assert worse.notes[0].endswith("6.00, not yet.")
 
@@ -174,7 +174,7 @@ def test_seconds_with_a_compaction_are_shown_apart_and_shaded(shown: dict[str, S
     growth.compaction = [
         Compactions(callers=64, value_bytes=128, keys=10, nodes=3, jobs=0, compacted_bytes=0,
                     seconds=[Second(operations=100, p99_ms=2.0, compacting=0, flushing=0)] * 6)
-    ]  # fmt: skip
+    ]
     calm = next(one for one in sections(growth) if one.name == "compaction")
     assert svg(calm.panels[0].image).count("opacity: 0.16") == marked - 1
 
@@ -183,7 +183,7 @@ def test_each_size_of_values_has_its_own_line(shown: dict[str, Section]) -> None
     assert [label for _, label in shown["state"].legend] == [
         f"{what}, {size} B each"
         for size in ("4,000", "100") for what in ("after KILL", "after TERM", "when all was written")
-    ]  # fmt: skip
+    ]
     assert len({colour for colour, _ in shown["state"].legend}) == 6
 
 

@@ -107,7 +107,7 @@ def test_the_page_shows_notes_missing_systems_failures_machine_and_command(whole
         "ZooKeeper (Python, kazoo)", "3.4.23, grpcio 1.76", "does not sync &lt;each&gt; write",
         "it is not installed: pip install pysyncobj", "Made-up 3000 at 2.4 GHz", "280 µs a sync",
         "quorate bench run --workloads write,read -o run.json", "it has &lt;none&gt;",
-    ):  # fmt: skip
+    ):
         assert text in whole
 
 
@@ -263,11 +263,11 @@ def test_without_an_output_file_tables_are_printed(ran: Ran, kept: str) -> None:
     assert titles == [
         "write: 3 nodes, 1,000 keys", "read: 3 nodes, 1,000 keys, 128 B, 16 groups",
         "recovery: 3 nodes, 1,000 keys, 128 B, 16 groups, 1 caller",
-    ]  # fmt: skip
+    ]
     for text in (
         "pysyncobj: not measured: it is not installed", "gap_s 0.21", "failed: nats, lock,",
         "nats: NATS JetStream (Python) · 2.9.10 · does not sync",
-    ):  # fmt: skip
+    ):
         assert text in out
     cells = next(line for line in out.splitlines() if line.strip().startswith("256 callers") and out)
     assert len(re.findall(r"[\d,]+/s", cells)) >= 1

@@ -86,7 +86,7 @@ class Pretended:
     def __init__(
         self, name: str, program: str | Callable[[Any, Shape], str] = PRINT, *, broken: str | None = None,
         cluster: type[Idle] = Idle,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.name = self.server = name
         self._program, self._broken, self._cluster = program, broken, cluster
         self.clusters: list[Idle] = []
@@ -134,7 +134,7 @@ def execute(path: Path, *subjects: Pretended, repeats: int = 1, **asked: Any) ->
     known = Run(
         began="", command="", subjects=[], measurements=[],
         machine=MachineInfo(cpu="", cores=1, memory_gb=1, system="", python="", disk=""),
-    )  # fmt: skip
+    )
     follower = Silent(path)
     runner = Runner(plan, known, path, path.parent, follower)
     runner.execute()
@@ -153,7 +153,7 @@ def test_the_result_of_a_load_is_kept_with_its_shape(tmp_path: Path) -> None:
     assert order == [
         ("a", "write", 0), ("a", "read", 0), ("b", "write", 0), ("b", "read", 0),
         ("b", "write", 1), ("b", "read", 1), ("a", "write", 1), ("a", "read", 1),
-    ]  # fmt: skip
+    ]
     assert {one.shape.nodes for one in found.measurements} == {1}, "as many as there are"
     assert (a.starts, b.starts) == (2, 2)
 
@@ -166,7 +166,7 @@ def test_a_system_that_does_not_start_is_skipped(
     assert [one.subject for one in found.measurements] == ["b", "b"]
     assert [(one.subject, one.repeat, one.reason) for one in found.failed] == [
         ("a", 0, "it did not start: the disk is full"), ("a", 1, "it did not start: the disk is full"),
-    ]  # fmt: skip
+    ]
     assert a.starts == 1
 
 

@@ -33,7 +33,7 @@ def burner(tmp_path: Path) -> Iterator[subprocess.Popen[str]]:
     with subprocess.Popen(
         [sys.executable, "-c", BURN, tmp_path / "file"],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
-    ) as process:  # fmt: skip
+    ) as process:
         yield process
         process.kill()
 

@@ -93,7 +93,7 @@ async def test_cancelled_calls_leave_the_primitives_as_if_never_called(autojump_
         (type, op)
         for type, operations in OPERATIONS.items() if type > Type.SYSTEM
         for op, operation in operations.commands.items() if operation.deferred
-    }  # fmt: skip
+    }
     assert waiting <= group.operations, "an operation that waits is not in bench/cancellations/calls.py"
 
 

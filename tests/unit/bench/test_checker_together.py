@@ -72,14 +72,14 @@ def test_an_element_that_was_put_back_may_go_to_another_transaction_of_unknown_o
     assert is_valid(
         ("call", [["queue", "jobs", "offer", "x"]], applied(3)), ("transact", [POLL, ADD], UNKNOWN),
         ("transact", [POLL, TAG], UNKNOWN), ("read", [COUNT, HAS_TAG], applied(1, True)),
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.parametrize(("op", "steps", "result"), [
     ("transact", [], applied()), ("transact", [["lock", "x", "acquire"]], applied(1)),
     ("transact", [ADD[:3]], applied(1)), ("read", [ADD], applied(1)), ("transact", [ADD], {"failed": 1}),
     ("transact", [ADD, ADD], applied(1)), ("call", [ADD, ADD], applied(1, 2)),
-])  # fmt: skip
+])
 def test_malformed_steps_and_results_are_refused(op: str, steps: list[list[Any]], result: Any) -> None:
     with pytest.raises(HistoryFormatError):
         is_valid((op, steps, result))

@@ -25,7 +25,7 @@ SLEEPER = [sys.executable, "-c", "import time; time.sleep(60)"]
 DEAF = [sys.executable, "-c", (
     "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('deaf', flush=True); "
     "time.sleep(60)"
-)]  # fmt: skip
+)]
 
 
 def option(command: list[str], name: str) -> str:

@@ -96,7 +96,7 @@ def test_a_second_of_writes_on_the_real_servers(subject: Subject, nodes: int, tm
         done = subprocess.run(
             subject.load(cluster, shape, 1.0, 0.2), capture_output=True, text=True, env=environment(),
             timeout=90, check=False,
-        )  # fmt: skip
+        )
     finally:
         cluster.stop()
     assert done.returncode == 0, done.stderr
@@ -122,7 +122,7 @@ def test_etcds_own_client_loads_the_nodes_of_quorate(tmp_path: Path) -> None:
             done = subprocess.run(
                 QUORATE_ETCD.load(cluster, shape, 0.5, 0.1), capture_output=True, text=True, timeout=90,
                 check=False,
-            )  # fmt: skip
+            )
             assert done.returncode == 0, done.stderr
             load = msgspec.json.decode(done.stdout.splitlines()[-1], type=Load)
             assert load.operations > 0
@@ -139,13 +139,13 @@ def test_a_load_on_nothing_ends_with_one_line(module: str) -> None:
         one for one in SUBJECTS
         if f"quorate.bench.peers.{module}"
         in one.load(Running(), Shape(workload="write", callers=1), 1.0, 0.0)
-    )  # fmt: skip
+    )
     if (reason := peer.missing()) is not None:
         pytest.skip(reason)
     command = [sys.executable, "-P", "-m", f"quorate.bench.peers.{module}", "--target", "127.0.0.1:9"]
     done = subprocess.run(
         [*command, "--workload", "write", "--callers", "1", "--seconds", "1"], capture_output=True, text=True,
         env=environment(), timeout=90, check=False,
-    )  # fmt: skip
+    )
     assert done.returncode == 1
     assert len(done.stderr.strip().splitlines()) == 1, done.stderr

@@ -74,7 +74,7 @@ def test_the_report_shows_faults_gaps_and_verdicts() -> None:
     outcome = Outcome(4, "1/4", 3, ["map"], begin=100.0, end=130.0, healed=120.0, progress_seconds=0.5)
     outcome.faults = [
         InjectedFault("kill", 105.0, "n2 <the leader>", 110.0), InjectedFault("loss", 104.0, "5%", 111.0),
-    ]  # fmt: skip
+    ]
     gaps = [["all", 105.0, 107.5], ["map", 104.0, 108.0]]
     outcome.samples = [
         {"at": 103.0, "writes": 50, "reads": 10, "failed": 0, "unknown": 0, "gaps": []},

@@ -50,7 +50,7 @@ def recording(lines: list[str]) -> RecordingClient:
 @pytest.mark.parametrize(("state", "released", "ended"), [
     (LeaseState.CONNECTED, True, "ok"), (LeaseState.LOST, False, "ok"), (LeaseState.CONNECTED, False, "info"),
     (LeaseState.SUSPENDED, False, "info"),
-])  # fmt: skip
+])
 async def test_a_release_overtaken_by_the_loss_of_the_lease_has_an_unknown_outcome(
     state: str, released: bool, ended: str
 ) -> None:

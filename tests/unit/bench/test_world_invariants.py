@@ -101,7 +101,7 @@ def test_two_replicas_that_commit_different_entries() -> None:
         found.observed(
             View(ReplicaId(2), term=Term(2), commit=Index(1), last_index=Index(1)), Log([entry(2, 1)]),
             settled=True,
-        )  # fmt: skip
+        )
 
 
 def test_entry_called_committed_that_a_majority_would_lose_with_the_power() -> None:

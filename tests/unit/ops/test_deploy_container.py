@@ -99,5 +99,5 @@ def test_hadolint_finds_nothing_to_improve_in_the_container_file() -> None:
     hadolint = Path(sys.executable).with_name("hadolint")
     done = subprocess.run(
         [hadolint, FOLDER / "Containerfile"], capture_output=True, text=True, check=False
-    )  # fmt: skip
+    )
     assert done.stdout + done.stderr == ""

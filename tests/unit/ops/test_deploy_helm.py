@@ -50,7 +50,7 @@ SETS: dict[str, Object] = {
         "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "db", "operator": "Exists"}],
         "networkPolicy": {"clients": [{"namespaceSelector": {}}]},
     },
-}  # fmt: skip
+}
 
 
 def helm(*arguments: str, values: Object, chart: str = "quorate") -> subprocess.CompletedProcess[str]:
@@ -58,7 +58,7 @@ def helm(*arguments: str, values: Object, chart: str = "quorate") -> subprocess.
     return subprocess.run(
         ["helm", action, *rest, str(CHARTS / chart), "--values", "-"], input=json.dumps(values),
         capture_output=True, text=True, check=False,
-    )  # fmt: skip
+    )
 
 
 def render(values: Object, chart: str = "quorate") -> list[Object]:
@@ -185,7 +185,7 @@ def structural(schema: Object, path: str = "") -> Iterator[str]:
 RESERVED = {
     "as", "break", "const", "continue", "else", "false", "for", "function", "if", "import", "in", "let",
     "loop", "namespace", "null", "package", "return", "true", "var", "void", "while",
-}  # fmt: skip
+}
 """Words of the language of validation rules. A field of this name has underscores around it."""
 
 

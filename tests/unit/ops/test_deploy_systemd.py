@@ -97,7 +97,7 @@ def test_a_node_needs_no_sockets_and_no_memory_that_the_unit_denies(tmp_path: Pa
         [sys.executable, "-P", "-c", CONFINED, " ".join(map(str, permitted)), *node,
          "--admin", f"127.0.0.1:{port + 1}", "--log-level", "error", "--groups", "1"],
         stdout=subprocess.PIPE, text=True, env=environment(),
-    ) as process:  # fmt: skip
+    ) as process:
         assert process.stdout is not None
         try:
             assert re.fullmatch(r"address: \d+\.\d+\.\d+\.\d+\n", process.stdout.readline())

@@ -19,7 +19,7 @@ from quorate.router.certificates import CertificateError, Tls, with_environment
 NARROWING = (
     "--prefix", "--type", "--name", "--url", "--context", "--token-file", "--tls-ca", "--tls-cert",
     "--tls-key",
-)  # fmt: skip
+)
 """Options that narrow what a command is about, or tell who connects to whom."""
 OTHERS = {"serve", "context add", "snapshot restore"}
 """Commands that check them together with their other settings."""
@@ -72,7 +72,7 @@ def test_a_listing_takes_no_empty_prefix(capsys: pytest.CaptureFixture[str]) -> 
         ("save", ""), ("verify", ""), ("restore", "", "data", "--name", "n1"),
         ("restore", "backups", "", "--name", "n1"),
     ],
-)  # fmt: skip
+)
 def test_a_backup_without_a_name_is_not_in_the_current_directory(
     capsys: pytest.CaptureFixture[str], words: tuple[str, ...]
 ) -> None:

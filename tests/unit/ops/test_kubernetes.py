@@ -168,7 +168,7 @@ async def test_a_connection_ends_when_the_servers_machine_has_vanished(api: Fake
             stream.getsockopt(socket.IPPROTO_TCP, option)
             for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_KEEPCNT,
                            socket.TCP_USER_TIMEOUT)
-        )  # fmt: skip
+        )
         assert isinstance(idle_s, int) and isinstance(interval_s, int) and isinstance(probes, int)
         assert idle_s + interval_s * probes <= 40
         assert unanswered_ms == 40_000
@@ -187,7 +187,7 @@ def issue_without_extensions(folder: Path) -> ssl.SSLContext:
             x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number())
             .not_valid_before(now - timedelta(hours=1)).not_valid_after(now + timedelta(hours=1))
             .add_extension(extension, critical=name == "ca").sign(keys[0], hashes.SHA256())
-        )  # fmt: skip
+        )
         (folder / f"{name}.crt").write_bytes(certificate.public_bytes(Encoding.PEM))
         key_text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         (folder / f"{name}.key").write_bytes(key_text)
@@ -420,7 +420,7 @@ def seen(
     cluster = {
         "nodes": [{"name": f"q-{at}", "connected": at != down} for at in range(nodes or replicas)],
         "paused": False, "changing_groups": 0, "balancing": False, **more,
-    }  # fmt: skip
+    }
     running = replicas if pods is None else pods
     return Seen("q", replicas, running, running - (0 <= down < running), cluster)
 
@@ -465,7 +465,7 @@ async def test_a_pod_asks_again_while_the_api_server_starts(
     refusals = [
         Refused(403, "Forbidden", "no rights are known yet"), Refused(500, "", "etcdserver: leader changed"),
         Refused(429, "TooManyRequests", "storage is (re)initializing"),
-    ]  # fmt: skip
+    ]
 
     def refuse(method: str, path: str) -> None:
         if refusals:
@@ -563,7 +563,7 @@ def test_a_pod_that_waits_for_the_api_server_can_be_stopped(tmp_path: Path, numb
              "--config", str(tmp_path / "q.toml"), "--data", str(tmp_path / "data"),
              "--server", f"http://{address}"],
             stderr=subprocess.PIPE, text=True, env=environment(),
-        )  # fmt: skip
+        )
         with pod:
             assert pod.stderr is not None
             assert "cannot be reached" in pod.stderr.readline()
@@ -577,7 +577,7 @@ def test_a_pod_that_waits_for_the_api_server_can_be_stopped(tmp_path: Path, numb
     ("ipv4", "ipv6", "listen"),
     [("10.0.0.1", "fd00::1", "0.0.0.0:7400"), ("127.0.0.1", "127.0.0.1", "0.0.0.0:7400"),
      ("127.0.0.1", "fd00::1", "[::]:7400"), (None, "fd00::1", "[::]:7400")],
-)  # fmt: skip
+)
 def test_a_pod_listens_where_others_reach_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ipv4: str | None, ipv6: str, listen: str
 ) -> None:

@@ -41,7 +41,7 @@ def test_a_transaction_is_written_in_words(run: Ran) -> None:
     steps = (
         f"if mode revision = {revision}", 'put mode {"color": "dark blue"}', "put m2 1", "else", "get m*",
         "get nothing",
-    )  # fmt: skip
+    )
     assert run("transact", *steps) == (0, "", "")
     assert run("transact", *steps) == (4, 'm2\t1\nmode\t{"color": "dark blue"}\n', "")
     code, out, _ = run("transact", "if m2 value = 1", "if x missing", "remove m*", "get mode", "-w", "jsonl")

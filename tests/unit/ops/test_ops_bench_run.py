@@ -89,7 +89,7 @@ def test_bench_run_names_the_missing_package(run: Ran, monkeypatch: pytest.Monke
     monkeypatch.setattr(bench_run, "find_spec", lambda name: None)
     assert run() == (
         1, "", "quorate: quorate bench run needs the package hdrhistogram; make install-bench installs it\n"
-    )  # fmt: skip
+    )
 
 
 def test_bench_run_with_default_options_takes_less_than_five_minutes(run: Ran, pretended: list[Any]) -> None:
@@ -160,7 +160,7 @@ def test_a_missing_system_is_reported_and_left_out(
     found = read(Path("r.json"))
     assert [(one.name, one.missing) for one in found.subjects] == [
         ("quorate", "it is not installed: make it"), ("quorate-one", None),
-    ]  # fmt: skip
+    ]
     assert {one.subject for one in found.measurements} == {"quorate-one"}
     code, _, err = run("--subjects", "quorate")
     assert (code, err.splitlines()[-1]) == (1, "quorate: none of the systems is installed here")

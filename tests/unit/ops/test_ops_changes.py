@@ -40,7 +40,7 @@ class Cluster:
             {"node": at, "name": f"n{at}", "state": "active", "connected": True, "replicas": 4,
              "client": f"127.0.0.1:{7400 + at}", "peer": f"127.0.0.1:{7500 + at}"}
             for at in range(1, nodes + 1)
-        ]  # fmt: skip
+        ]
 
     async def admin(self, operation: str, *arguments: Any) -> Any:
         await trio.lowlevel.checkpoint()
@@ -55,7 +55,7 @@ class Cluster:
         return {
             "nodes": list(self.nodes), "replicas": self.replicas, "level": self.level, "slots_left": 0,
             "moves": [], "evening_out_slots": False, "emptied_groups": [],
-        }  # fmt: skip
+        }
 
 
 @pytest.fixture
@@ -122,7 +122,7 @@ async def test_a_report_is_kept_if_no_election_ends_before_the_time_limit(
 async def test_a_command_that_ends_early_says_that_the_change_goes_on(
     enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str], error: BaseException,
     code: int | None, text: str,
-) -> None:  # fmt: skip
+) -> None:
     cluster = Cluster(5)
     cluster.failures = [None, None, error]
     enter(cluster)
@@ -233,7 +233,7 @@ async def test_the_command_for_another_node_is_accepted_by_serve_and_names_free_
 async def test_adding_a_node_waits_until_a_restored_one_has_told_its_addresses(
     enter: Callable[[Cluster], None], capsys: pytest.CaptureFixture[str],
     autojump_clock: trio.testing.MockClock,
-) -> None:  # fmt: skip
+) -> None:
     cluster = Cluster(1)
     told = dict(cluster.nodes[0])
     cluster.nodes[0] |= {"client": "", "peer": ""}

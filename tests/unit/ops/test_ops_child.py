@@ -42,7 +42,7 @@ def start(*command: str, before: tuple[str, ...] = ()) -> subprocess.Popen[str]:
     return subprocess.Popen(
         [*before, sys.executable, "-c", HOLDER, *command], env=environment(), start_new_session=True,
         text=True, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-    )  # fmt: skip
+    )
 
 
 def run(*command: str, before: tuple[str, ...] = ()) -> tuple[int, str, str]:
@@ -130,7 +130,7 @@ def test_ctrl_z_is_ignored_without_a_shell_to_continue_the_command() -> None:
     process = subprocess.Popen(
         ["setsid", "--ctty", sys.executable, "-c", HOLDER, "sh", "-c", script],
         stdin=screen, stdout=screen, stderr=screen, env=environment(),
-    )  # fmt: skip
+    )
     os.close(screen)
     shown = b""
 

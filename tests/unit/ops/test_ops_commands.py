@@ -75,7 +75,7 @@ def commands() -> Commands[Box]:
     async def put(
         box: Box, key: KeyArgument, /, *values: ValueArgument,
         unless: Annotated[ValueArgument, Rule] = ABSENT, first: Annotated[Flag, Rule] = False,
-    ) -> Answer:  # fmt: skip
+    ) -> Answer:
         """Put it.
 
         Parameters

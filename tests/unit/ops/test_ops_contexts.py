@@ -40,7 +40,7 @@ def test_contexts_are_added_listed_used_and_removed(capsys: pytest.CaptureFixtur
     run(["context", "ls", "-w", "json"])
     assert [(one["name"], one["current"]) for one in json.loads(capsys.readouterr().out)] == [
         ("production", False), ("Test", True),
-    ]  # fmt: skip
+    ]
     assert read_contexts().get("production").tls_ca == "/ca.pem"
     assert run(["context", "remove", "TEST"]) == 0
     assert Common().address == URL_DEFAULT

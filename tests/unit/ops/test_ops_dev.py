@@ -59,7 +59,7 @@ def test_a_module_is_run_by_its_interpreter(monkeypatch: pytest.MonkeyPatch) -> 
         (7400, 7398, 7400, 2379), (7400, 7402, 7402, 2379), (7400, 7497, 7499, 2379),
         (7400, 7502, 7502, 2379), (2379, 2379, 2379, 2482), (2280, 2379, 2379, 2383),
     ],
-)  # fmt: skip
+)
 def test_ports_for_etcd_that_the_cluster_needs_itself_are_refused_with_others(
     tmp_path: Path, port: int, etcd: int, needed: int, other: int
 ) -> None:

@@ -38,7 +38,7 @@ async def numbers(up_to: int) -> AsyncGenerator[Row, None]:
         ("table", "n is 0\nn is 1\n"), ("simple", "0\n1\n"), ("jsonl", '{"n": 0}\n{"n": 1}\n'),
         ("json", '[\n  {"n": 0},\n  {"n": 1}\n]\n'),
     ],
-)  # fmt: skip
+)
 async def test_rows_are_written_as_they_come(
     capsys: pytest.CaptureFixture[str], format: Format, out: str
 ) -> None:
@@ -75,7 +75,7 @@ def group(number: int, role: str, *, term: int = 1, commit: int = 10, applied: i
     return {
         "group": number, "role": role, "term": term, "commit": commit, "applied": applied, "sessions": 2,
         "slots": 64,
-    }  # fmt: skip
+    }
 
 
 NODES = [{"node": n, "name": f"n{n}", "client": f"h:{n}"} for n in (1, 2)]
@@ -118,7 +118,7 @@ def test_a_page_fits_into_the_terminal_and_begins_with_what_matters(width: int, 
         **frame(NODES, statuses, None, 0),
         "health": [{"weight": "warning", "text": f"Trouble {at}.", "more": "Do " * 50} for at in range(9)],
         "waiting": [{**lock, "holders": [client], "waiting": [client] * 5}] * 9, "slow": [],
-    }  # fmt: skip
+    }
     console = Console(file=StringIO(), width=width, height=height, highlight=False)
     with console.capture() as capture:
         console.print(fitted(console, shown))

@@ -122,7 +122,7 @@ def test_a_key_or_value_that_is_too_large_is_a_usage_error(capsys: pytest.Captur
         (trio.TooSlowError(), 6), (PermissionDenied("no"), 7), (KeyboardInterrupt(), 130),
         (ZeroDivisionError("no"), 1), (OSError(98, "Address in use"), 1),
     ],
-)  # fmt: skip
+)
 def test_each_error_has_its_code_even_inside_groups(error: BaseException, code: int) -> None:
     assert explain(error)[0] == code
     assert explain(BaseExceptionGroup("a", [BaseExceptionGroup("b", [error])]))[0] == code
@@ -193,7 +193,7 @@ async def test_an_interrupt_while_the_program_loads_shows_no_traceback() -> None
     for delay_s in (0.02, 0.05, 0.1, 0.2):
         process = await trio.lowlevel.open_process(
             [sys.executable, "-c", source], stdout=subprocess.PIPE, stderr=subprocess.PIPE
-        )  # fmt: skip
+        )
         assert process.stdout is not None
         assert process.stderr is not None
         async with process.stdout, process.stderr:

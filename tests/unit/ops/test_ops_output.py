@@ -104,7 +104,7 @@ def test_a_cell_that_is_too_wide_for_the_terminal_is_folded() -> None:
         "key   value\n", "─" * 20 + "\n",
         "a     " + "x" * 14 + "\n", "      " + "x" * 14 + "\n", "      xx\n",
         "b     " + "あ" * 7 + "\n", "      あ\n",
-    ]  # fmt: skip
+    ]
 
 
 async def test_undecodable_rows_are_reported_and_the_others_printed(

@@ -32,7 +32,7 @@ def pipe(monkeypatch: pytest.MonkeyPatch, data: bytes) -> None:
         (b"a\r\nb\r\n", "a\r\nb"), (b"\xef\xbb\xbf[1]\r\n", [1]), ("é\n".encode("utf-16"), "é"),
         (b"\xfe\xff\x007", 7), (b"\n", ""), (b"x" * 300_000, "x" * 300_000),
     ],
-)  # fmt: skip
+)
 def test_a_value_comes_from_a_file_or_a_pipe_as_people_save_it(
     monkeypatch: pytest.MonkeyPatch, here: Path, data: bytes, value: Any
 ) -> None:
@@ -57,7 +57,7 @@ def test_the_output_of_get_can_be_stored_again(monkeypatch: pytest.MonkeyPatch, 
         ("a.json", '{\n"a": NaN}', "a.json is not valid JSON (NaN is not JSON) and"),
         ("a.json", "-Infinity", "(-Infinity is not JSON)"),
     ],
-)  # fmt: skip
+)
 def test_a_file_with_broken_json_causes_a_warning(
     capsys: pytest.CaptureFixture[str], here: Path, name: str, data: str, warning: str
 ) -> None:
@@ -75,7 +75,7 @@ def test_a_file_with_broken_json_causes_a_warning(
         ('# port\n{"a": 1}', True), ('```json\n{"a": 1}\n```', True), ("# Title\n[link](a)", False),
         ("```\nls\n```", False), ("NaN is text", False), ("/**/ " * 10_000, False),
     ],
-)  # fmt: skip
+)
 def test_almost_json_causes_the_same_warning_from_a_file_and_from_a_pipe(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], here: Path, text: str, warns: bool
 ) -> None:
@@ -103,7 +103,7 @@ def test_a_file_is_text_or_bytes_when_asked_for(here: Path) -> None:
         (b"\x89PNG", "--value-as bytes"), (b"a\0b\0", "zero bytes"), (b"x" * (READ_MAX + 1), "1,048,576"),
         ("é".encode("utf-16")[:3], "not UTF-16"),
     ],
-)  # fmt: skip
+)
 def test_an_unusable_file_is_rejected_with_the_reason(here: Path, data: bytes, words: str) -> None:
     (here / "a.txt").write_bytes(data)
     with pytest.raises(UsageError, match=words):
@@ -152,7 +152,7 @@ def test_text_is_literal_with_the_flag_or_after_two_dashes(here: Path) -> None:
         ('{"v": 1.10}', {"v": 1.1}, "1.10 is read"), ("[1.10, 2.0, 2.20]", [1.1, 2.0, 2.2], "and 1 more"),
         ('{"a": 1, "a": 2}', {"a": 2}, "the last one wins"),
     ],
-)  # fmt: skip
+)
 def test_a_value_that_prints_differently_causes_a_notice(
     capsys: pytest.CaptureFixture[str], typed: str, value: Any, notice: str
 ) -> None:

@@ -31,7 +31,7 @@ CARRIED = st.recursive(
     lambda inner: st.lists(inner, max_size=4)
     | st.dictionaries(st.text(st.characters(codec="utf-8")), inner, max_size=4),
     max_leaves=8,
-)  # fmt: skip
+)
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ CARRIED = st.recursive(
         ('{"age": 3}', {"age": 3}), ("three", "three"), ("", ""), ("{age: 3}", "{age: 3}"), ("NaN", "NaN"),
         ("-Infinity", "-Infinity"), (" 3 ", 3), ("01", "01"),
     ],
-)  # fmt: skip
+)
 def test_a_value_is_json_if_it_parses_as_such_else_text(text: str, value: Any) -> None:
     parsed = parse_value(text)
     assert parsed == value
@@ -68,7 +68,7 @@ def test_bytes_and_datetimes_are_shown_as_objects_that_name_their_type() -> None
     moment = datetime(2024, 2, 29, 12, tzinfo=UTC)
     assert jsonable([b"\x00\xff", moment]) == [
         {"base64": "AP8="}, {"datetime": "2024-02-29T12:00:00+00:00"},
-    ]  # fmt: skip
+    ]
 
 
 def test_nan_and_infinity_are_valid_json() -> None:
@@ -127,7 +127,7 @@ def test_fractions_and_large_numbers_are_rejected(text: str) -> None:
     ("text", "level"),
     [("linearizable", LINEARIZABLE), ("sequential", SEQUENTIAL), ("stale:5", Stale(max_age=5.0)),
      ("stale:250ms", Stale(max_age=0.25))],
-)  # fmt: skip
+)
 def test_read_levels_are_parsed(text: str, level: ReadLevel) -> None:
     assert parse_read(text) == level
 
@@ -142,7 +142,7 @@ def test_bad_read_levels_are_rejected(text: str) -> None:
     ("seconds", "shown"),
     [(0, "0s"), (0.0004, "0.4ms"), (0.25, "250ms"), (4.2, "4.2s"), (59, "59s"), (90, "1.5m"), (7200, "2h"),
      (7 * 86400, "7d")],
-)  # fmt: skip
+)
 def test_durations_are_short_for_people(seconds: float, shown: str) -> None:
     assert show_seconds(seconds) == shown
 
@@ -151,6 +151,6 @@ def test_durations_are_short_for_people(seconds: float, shown: str) -> None:
     ("count", "shown"),
     [(0, "0 B"), (512, "512 B"), (1023, "1 KiB"), (1536, "1.5 KiB"), (64 << 20, "64 MiB"),
      (5 << 50, "5120 TiB")],
-)  # fmt: skip
+)
 def test_sizes_are_short_for_people(count: int, shown: str) -> None:
     assert show_bytes(count) == shown

@@ -15,7 +15,7 @@ TEXTS = st.text(" \t\n\\'\"a#=,:$é[]{}", max_size=6)
 VALUES = st.recursive(
     st.none() | st.integers() | TEXTS, lambda inner: st.lists(inner) | st.dictionaries(TEXTS, inner),
     max_leaves=4,
-)  # fmt: skip
+)
 
 
 @given(st.lists(VALUES) | st.dictionaries(TEXTS, VALUES), st.sampled_from([None, 1]))
@@ -47,7 +47,7 @@ def test_words_that_are_quoted_for_a_shell_stay_as_they_are(words: list[str]) ->
         r"{\"age\":3}", r"{\"age\":\ 3} 'x'", """['"a b"']""", """{'"a"':1}""", '[INFO]" started"',
         '{user}:"a b"', "{age:3}", "[1,2]x", "[ 'a b'", "[a b] 'c'", '"{\\"a\\": 1}"', "{ }x",
     ],
-)  # fmt: skip
+)
 def test_brackets_whose_quotes_are_for_a_shell_are_split_as_there(text: str) -> None:
     assert split_step(text) == shlex.split(text)
 
@@ -58,7 +58,7 @@ def test_brackets_whose_quotes_are_for_a_shell_are_split_as_there(text: str) -> 
         '{"age":3', '{"age":3,}', "{'age':3}", "['1']", '{ "a": 1 "b": 2 }', '{"a":1}x', '[[1], "a",]',
         '{age: "x"}', '--if-value={"a":True}', '{"a":1}}', '{"a',
     ],
-)  # fmt: skip
+)
 def test_invalid_json_is_refused_rather_than_stripped_of_its_quotes(text: str) -> None:
     with pytest.raises(ValueError, match=r"the JSON is not valid \(.* at character \d+\)"):
         split_step(f"map put users bob {text}")

@@ -156,14 +156,14 @@ class Called:
         at = self.session.send(
             self.slot, self.primitive, 0, MachineMachine.TYPE, Op.CALL, [self.kind, 1, method],
             encode_value(list(arguments)),
-        )  # fmt: skip
+        )
         return self.session.answers[self.slot, at]
 
     def ask(self, method: str) -> Any:
         answer = self.session.group.query(
             self.slot, self.primitive, 0, MachineMachine.TYPE, QueryOp.ASK, [self.kind, 1, method],
             encode_value([]),
-        )  # fmt: skip
+        )
         assert answer.code == Code.OK
         return read_value(answer.result)
 

@@ -186,7 +186,7 @@ async def test_a_watch_tells_each_number(port: LocalPort) -> None:
         received = [await anext(events) for _ in range(2)]
         assert [(event.kind, event.key, event.value) for event in received] == [
             ("put", "a", 3), ("removed", "a", None)
-        ]  # fmt: skip
+        ]
 
 
 @pytest.mark.parametrize("number", [None, "1", 1.0, True, 2**63, -(2**63) - 1])
@@ -215,7 +215,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.REMOVE, [bytes(1026)], b""), (Op.DISCARD, [b"x", 0], b""), (Op.ADD_MANY, [b"x"], b""),
     (Op.ADD_MANY, [b"x", 1, b"", 1], b""), (Op.ADD_MANY, [b"x", 1, b"y", None], b""),
     (Op.REMOVE_ZEROS, [1], b""), (Op.CLEAR, [1], b""),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)
@@ -232,7 +232,7 @@ def test_a_malformed_command_is_refused_with_a_text(op: int, args: list[Any], bo
     [(0, []), (99, []), (QueryOp.GET, []), (QueryOp.GET, ["x"]), (QueryOp.GET_MANY, []), (QueryOp.SIZE, [1]),
      (QueryOp.TOTAL, [1]), (QueryOp.PAGE, [b"", 0, True]), (QueryOp.PAGE, ["", 1, True]),
      (QueryOp.PAGE, [bytes(1026), 1, True]), (QueryOp.RANKS, [b"", 1, 1]), (QueryOp.RANKS, [None, 1, True])],
-)  # fmt: skip
+)
 def test_a_malformed_query_is_refused(op: int, args: list[Any]) -> None:
     group = Group()
     slot, primitive = create(Session(group), "c", CounterMapMachine.TYPE)

@@ -86,7 +86,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.SET, ["1"], b""), (Op.ADD, [None], b""), (Op.ADD, [True], b""), (Op.ADD, [1.0], b""),
     (Op.ADD, [2**63], b""), (Op.ADD, [[1]], b""), (Op.COMPARE_AND_SET, [1], b""),
     (Op.COMPARE_AND_SET, [1, -(2**63) - 1], b""), (Op.COMPARE_AND_SET, [b"", 1], b""),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)

@@ -285,7 +285,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (0, [], b""), (9, [1], b""), (Op.CAMPAIGN, [1], b"x"), (Op.CAMPAIGN, [], b""), (Op.RESIGN, [], b""),
     (Op.RESIGN, [1], b"x"), (Op.RESIGN, [-1], b""), (Op.RESIGN, [2**63], b""), (Op.ATTEND, [None], b""),
     (Op.ANOINT, [b"1"], b""), (Op.PROMOTE, [1, 2], b""), (Op.DEMOTE, [True], b""), (Op.EVICT, [1.0], b""),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)
@@ -301,6 +301,6 @@ def test_a_malformed_command_is_refused_with_a_text(
     ("op", "args"),
     [(0, []), (9, []), (QueryOp.LEADER, [1]), (QueryOp.LEADERSHIP, []), (QueryOp.LEADERSHIP, [b"x"]),
      (QueryOp.LEADERSHIP, [1])],
-)  # fmt: skip
+)
 def test_a_malformed_query_is_refused(one: OneElection, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

@@ -22,7 +22,7 @@ def test_no_space_refuses_puts_and_grants_until_the_last_alarm_is_disarmed() -> 
     for refused in (
         lambda: space.put(b"b"), lambda: space.run(EtcdDelete(b"a"), EtcdPut(b"b", b"")),
         lambda: space.done(Op.GRANT, 8, 60),
-    ):  # fmt: skip
+    ):
         with pytest.raises(Refused, match="database space exceeded"):
             refused()
     assert space.keys() == [b"a"]
@@ -42,7 +42,7 @@ def test_corrupt_refuses_all_changes_but_renewals() -> None:
     for refused in (
         lambda: space.put(b"b"), lambda: space.run(EtcdDelete(b"a")), lambda: space.done(Op.COMPACT, 2),
         lambda: space.done(Op.REVOKE, 7),
-    ):  # fmt: skip
+    ):
         with pytest.raises(Refused, match="corrupt cluster"):
             refused()
     space.done(Op.RENEW, 7)

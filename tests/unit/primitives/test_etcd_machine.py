@@ -223,7 +223,7 @@ def test_a_watch_can_begin_with_the_oldest_revision_but_not_before(space: KeySpa
         (tuple(EtcdRange(b"x") for _ in range(129)), Refusal.TOO_MANY_STEPS),
         ((EtcdTransaction((), tuple(EtcdRange(b"x") for _ in range(128))),), Refusal.TOO_MANY_STEPS),
     ],
-)  # fmt: skip
+)
 def test_what_etcd_refuses_changes_nothing(space: KeySpace, steps: tuple[Any, ...], text: str) -> None:
     assert refusal(space, *steps) == text
 
@@ -295,7 +295,7 @@ def test_events_of_several_changes_end_with_one_that_says_so(space: KeySpace) ->
         (EventKind.PUT, b"a", 2, b"1"), (EventKind.REMOVED, b"a", 3, b""),
         (PUT_PART, b"a", 4, b"2"), (PUT_PART, b"b", 4, b"3"), (END, b"", 4, b""),
         (REMOVED_PART, b"a", 5, b""), (REMOVED_PART, b"b", 5, b""), (END, b"", 5, b""),
-    ]  # fmt: skip
+    ]
 
 
 def test_a_large_range_is_removed_at_one_revision_and_can_be_read_before(space: KeySpace) -> None:
@@ -452,7 +452,7 @@ def _remove_and_set(space: KeySpace) -> None:
 
 _CHANGES = [
     _overwrite, _remove, _remove_range, _remove_many, _end_the_lease, _replace_twice, _remove_and_set,
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize("change", _CHANGES)

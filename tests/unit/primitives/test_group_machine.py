@@ -327,7 +327,7 @@ def test_limits_and_malformed_commands_are_refused(one: OneGroup, monkeypatch: p
         (Op.JOIN, [id], b"x"), (Op.JOIN, [id, -1], b"x"), (Op.JOIN, ["a", 0], b"x"), (Op.JOIN, [id, 0], b""),
         (Op.LEAVE, [], b""), (Op.LEAVE, [-1], b""), (Op.LEAVE, [1], b"x"), (Op.SEND, [b""], b"x"),
         (Op.SEND_ANY, [1], b"x"), (Op.RECEIVE, [None], b""), (Op.ACKNOWLEDGE, [1, -1], b"x"), (99, [], b""),
-    ]:  # fmt: skip
+    ]:
         assert one.do(a, op, *args, body=body).code == Code.BAD_REQUEST, (op, args, body)
     assert one.do(a, Op.JOIN, id, 0, body=bytes(DATA_BYTES_MAX + 1)).code == Code.TOO_LARGE
     assert one.ask(QueryOp.GET, b"").code == one.ask(9).code == Code.BAD_REQUEST

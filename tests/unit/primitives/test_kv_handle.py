@@ -105,7 +105,7 @@ async def test_a_transaction_changes_all_or_reads_what_others_did(kv: Kv) -> Non
     (Check("a", changes=1, relation=">"), True), (Check("b", revision=0), True),
     (Check("a", created=0, relation="!="), True), (Check("a", lease=0), True),
     (Check("a", exists=True, changes=3), False),
-])  # fmt: skip
+])
 async def test_checks_compare_what_they_say(kv: Kv, check: Check, holds: bool) -> None:
     await kv.put("a", [0])
     await kv.put("a", [1])
@@ -213,7 +213,7 @@ async def test_a_watch_is_told_of_removed_ranges_that_have_its_keys(kv: Kv) -> N
     async with (
         kv.watch("a/05") as inside, kv.watch("a/15") as outside, kv.watch(prefix="a/0") as wider,
         kv.watch(prefix="b") as other,
-    ):  # fmt: skip
+    ):
         assert await kv.remove_range("a/02", "a/12")
         await kv.transact([], [Put("a/15", "end"), Put("a/00", "end"), Put("b", "end")])
         (removed,) = await take(inside, 1)

@@ -95,7 +95,7 @@ def test_malformed_commands_and_too_many_waiters_are_refused(monkeypatch: pytest
         (latch, LatchOp.COUNT_DOWN, []), (latch, LatchOp.WAIT, [1]), (latch, LatchOp.RESET, [-1]),
         (latch, 9, []), (barrier, BarrierOp.WAIT, [1]), (barrier, BarrierOp.LEAVE, []),
         (barrier, BarrierOp.QUIT, [b""]), (barrier, 9, []),
-    ]:  # fmt: skip
+    ]:
         assert one.do(one.creator, op, *args).code == Code.BAD_REQUEST, (one.type, op, args)
         assert one.do(one.creator, op, *args, body=b"x").code == Code.BAD_REQUEST
     monkeypatch.setattr(gate, "WAITERS_MAX", 0)

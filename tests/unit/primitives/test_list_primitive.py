@@ -185,7 +185,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.APPEND, [1], b""), (Op.SET, [], b"x"),
     (Op.SET, [0], b""), (Op.SET, [b"0"], b"x"), (Op.REMOVE, [], b""), (Op.REMOVE, [0], b"x"),
     (Op.REMOVE, [0, 1], b""), (Op.REMOVE, [True], b""), (Op.CLEAR, [1], b""), (Op.CLEAR, [], b"x"),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)
@@ -209,7 +209,7 @@ def test_a_command_that_carries_too_much_is_refused() -> None:
         (Op.APPEND, many, bytes(len(many))), (Op.INSERT, [0, *many], bytes(len(many))),
         (Op.SET, [0], bytes(VALUE_BYTES_MAX + 1)),
         (Op.APPEND, [VALUE_BYTES_MAX + 1], bytes(VALUE_BYTES_MAX + 1)),
-    ):  # fmt: skip
+    ):
         at = session.send(slot, primitive, 0, TYPE, op, args, body)
         assert session.answers[slot, at].code == Code.TOO_LARGE
 
@@ -220,7 +220,7 @@ def test_a_command_that_carries_too_much_is_refused() -> None:
      (QueryOp.SIZE, [1], b""), (QueryOp.PAGE, [b"x", 1, True], b""), (QueryOp.PAGE, [b"", 0, True], b""),
      (QueryOp.PAGE, [b"", 1, 1], b""), (QueryOp.FIND, [0], b""), (QueryOp.FIND, [-1], b"x"),
      (QueryOp.FIND, [], b"x")],
-)  # fmt: skip
+)
 def test_a_malformed_query_is_refused(op: int, args: list[Any], body: bytes) -> None:
     group = Group()
     slot, primitive = create(Session(group), "l", TYPE)

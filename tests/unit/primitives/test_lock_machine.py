@@ -247,7 +247,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.TRY_ACQUIRE, [], b"x"), (Op.RELEASE, [], b""), (Op.RELEASE, [1, 2], b""), (Op.RELEASE, [b"1"], b""),
     (Op.ACQUIRE_DELAYED, [], b""), (Op.ACQUIRE_DELAYED, [True, 0], b""), (Op.ACQUIRE_DELAYED, [1, 1], b""),
     (Op.RELEASE, [None], b""), (Op.RELEASE, [1.0], b""), (Op.RELEASE, [True], b""), (Op.RELEASE, [1], b"x"),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)

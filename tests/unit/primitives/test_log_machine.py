@@ -155,7 +155,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.TRIM, [1], b"x"), (Op.RETAIN, [1, 2], b""), (Op.RETAIN, [1, 2, -3], b""),
     (Op.SAVE, [b"", 1, True], b""),
     (Op.SAVE, [b"c", 1, 1], b""), (Op.FORGET, ["c"], b""),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)
@@ -171,6 +171,6 @@ def test_a_malformed_command_is_refused_with_a_text(
     ("op", "args"),
     [(0, []), (9, []), (QueryOp.INFO, [1]), (QueryOp.READ, [0, 0]), (QueryOp.PAGE, [b"x", 1, True]),
      (QueryOp.POSITION, [b""]), (QueryOp.CONSUMERS, [None, 1, True])],
-)  # fmt: skip
+)
 def test_a_malformed_query_is_refused(one: OneLog, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

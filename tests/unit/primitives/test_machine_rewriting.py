@@ -72,7 +72,7 @@ def result_of(function):
     "[[one * other for one in range(3) if one for other in range(one)], {one: 1 for one, _ in ['ab', 'cd']}]",
     "[sum(range(10)), max(range(0), default=4), min(3, 1), sum([[1], [2]], []), bytes(3), bytes([1]), "
     "{1, 2} == {2, 1}]",
-])  # fmt: skip
+])
 def test_an_expression_has_its_usual_value(expression: str) -> None:
     source = f"value = {expression}"
     assert _value(source, is_counted=True) == _value(source, is_counted=False)
@@ -99,7 +99,7 @@ def test_an_expression_has_its_usual_value(expression: str) -> None:
     "@dataclasses.dataclass(order=True)\nclass Order:\n    price: int\n    parts: list = "
     "dataclasses.field(default_factory=list)\n"
     "value = repr(Order(1)), Order(1) < Order(2), Order.__annotations__['price'] is int",
-])  # fmt: skip
+])
 def test_statements_do_what_they_do_elsewhere(statements: str) -> None:
     assert _value(statements, is_counted=True) == _value(statements, is_counted=False)
 

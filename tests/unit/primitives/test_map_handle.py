@@ -50,7 +50,7 @@ async def test_queries_do_not_create_a_map(m: Map) -> None:
 VALUES: list[Any] = [
     None, True, False, 0, -1, INT_MAX, 1.5, "", "é", b"", b"\x00", [], [1, [None]], {}, {"a": {"b": [b"c"]}},
     datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize("value", VALUES)

@@ -235,7 +235,7 @@ def test_a_page_is_limited_in_bytes_but_has_at_least_one_entry(m: OnePartition) 
     found = decode_series(m.ask(QueryOp.GET_MANY, [b"x", b"a", b"y", b"b"]).result)
     assert [row is None for row in found] == [
         True, False, True,
-    ]  # fmt: skip
+    ]
 
 
 def test_a_command_that_puts_many_entries_is_atomic(m: OnePartition) -> None:
@@ -274,7 +274,7 @@ BAD_COMMANDS: list[tuple[int, list[Any], bytes]] = [
     (Op.PUT_MANY, [], b""), (Op.PUT_MANY, [0, b"k"], b"v"), (Op.PUT_MANY, [0, b"k", -1], b"v"),
     (Op.PUT_MANY, [0, b"k", 0], b""), (Op.PUT_MANY, [0, b"k", 1, b"j", None], b"v"),
     (Op.PUT_MANY, [None, b"k", 1], b"v"),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD_COMMANDS)
@@ -294,7 +294,7 @@ BAD_QUERIES: list[tuple[int, list[Any]]] = [
     (QueryOp.PAGE, [b"", 1001, True]), (QueryOp.PAGE, [b"", 1, 1]), (QueryOp.PAGE, ["", 1, True]),
     (QueryOp.PAGE, [bytes(2000), 1, True]), (QueryOp.GET_MANY, []), (QueryOp.GET_MANY, [b"k", None]),
     (QueryOp.GET_MANY, [b"k"] * 1001),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args"), BAD_QUERIES)

@@ -168,7 +168,7 @@ async def test_a_session_that_is_being_ended_is_granted_nothing_more(pair: Pair)
         pair.map.lock("j").acquire, Lock(pair.near, "", "l").acquire, Lock(pair.near, "", "l").try_acquire,
         Election(pair.near, "", "e").stand, Queue(pair.near, "", "q").take,
         lambda: pair.map.put("k", 2, session=True),
-    ]  # fmt: skip
+    ]
     for call in calls:
         with pytest.raises(SessionClosing, match="ask again when its lease is lost") as raised:
             await call()
@@ -294,7 +294,7 @@ def test_many_locks_of_a_dead_session_are_passed_on_in_slices(one: OnePartition)
     [(Op.LOCK, [], b""), (Op.LOCK, [b"k", 1], b""), (Op.LOCK, [b"", True], b""),
      (Op.LOCK, [b"k", True], b"x"), (Op.UNLOCK, [b"k"], b""), (Op.UNLOCK, [b"k", -1], b""),
      (Op.UNLOCK, ["k", 1], b"")],
-)  # fmt: skip
+)
 def test_a_malformed_command_is_refused(one: OnePartition, op: int, args: list[Any], body: bytes) -> None:
     assert one.do(one.creator, op, *args, body=body).code == Code.BAD_REQUEST
     asked = one.group.query(one.slot, one.primitive, 0, MapMachine.TYPE, QueryOp.HOLDER, [1])

@@ -75,7 +75,7 @@ async def test_changes_arrive_in_order_with_their_revisions(m: Map, autojump_clo
         assert brief(found) == [
             ("put", "k", {"a": 1}, None), ("put", "k", None, None), ("removed", "k", None, None),
             ("put", "t", 1, None),
-        ]  # fmt: skip
+        ]
         assert [event.revision for event in found[:2]] == revisions
         await nothing(events)
 
@@ -89,7 +89,7 @@ async def test_replaced_values_are_included_on_request(m: Map, port: LocalPort) 
         port.group.advance(1000)
         assert brief(await received(events, 4)) == [
             ("put", "k", 1, 0), ("removed", "k", None, 1), ("put", "k", 2, None), ("expired", "k", None, 2),
-        ]  # fmt: skip
+        ]
 
 
 async def test_filters_choose_keys_of_their_type(m: Map, autojump_clock: MockClock) -> None:

@@ -196,7 +196,7 @@ def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     ("", "def inner(id): return id\n    return id(self)", r"id\(\) differs"),
     ("import time", "def inner(time): return time\n    return time.time()", "self.now_ms is"),
     ("from datetime import datetime", "return datetime.fromtimestamp(self.now_ms / 1000)", "self.now_ms is"),
-])  # fmt: skip
+])
 def test_a_node_refuses_what_would_make_replicas_differ(module, head: str, line: str, problem: str) -> None:
     with pytest.raises(BadMachine, match=problem) as caught:
         module("refused", f"@quorate.command\ndef run(self):\n    {line}\n", head)
@@ -216,7 +216,7 @@ def test_a_node_refuses_what_would_make_replicas_differ(module, head: str, line:
     ("from pathlib import Path", "def size(path: Path) -> Path: return len(path)\n    return size('ab')", 2),
     ("from datetime import UTC, datetime", "return datetime.fromtimestamp(self.now_ms, UTC).year", 1970),
     ("from datetime import UTC, datetime as d", "return d.fromtimestamp(self.now_ms, tz=UTC).year", 1970),
-])  # fmt: skip
+])
 def test_a_machine_may_use_names_of_built_in_functions_and_modules(module, head, line, result) -> None:
     module("named", f"@quorate.command\ndef run(self):\n    {line}\n", head)
     assert quorate.testing.TestedMachine(CLASSES["Named", 1]).call("run") == result
@@ -231,7 +231,7 @@ def test_harmless_code_loads_and_the_clock_may_be_used_outside_of_the_machine(mo
         @quorate.command
         def run(self, day: str) -> object:
             return sorted({1, 2}), math.floor(2.5), datetime.fromisoformat(day) + timedelta(days=1)
-    """, head)  # fmt: skip
+    """, head)
     assert names == ["Harmless"]
 
 
@@ -240,7 +240,7 @@ def test_harmless_code_loads_and_the_clock_may_be_used_outside_of_the_machine(mo
     ("return self.run()", "more than 100 calls inside one another"),
     ("return [x for x in (1, 2) for _ in iter(int, 1)]", "more than"),
     ("for one in set(self.rows): self.rows.pop(one)", "a loop over a set"),
-])  # fmt: skip
+])
 def test_a_call_without_end_is_stopped_in_the_same_place_everywhere(module, body: str, reason: str) -> None:
     module("endless", f"@quorate.command\ndef run(self):\n    {body}\n")
     endless = quorate.testing.TestedMachine.__new__(quorate.testing.TestedMachine)
@@ -285,7 +285,7 @@ def test_a_call_without_end_is_stopped_in_the_same_place_everywhere(module, body
      [["a", "b"], ["b", "c"]]),
     ("found = [0.5]; found += {17, 8, 9}; return found + list(filter(None, {17, 8, 9}))",
      [0.5, 8, 9, 17, 8, 9, 17]),
-])  # fmt: skip
+])
 def test_sets_have_the_same_order_on_all_replicas(module, body: str, result: object) -> None:
     """Their own order depends on the hash seed of the process, which a test with two replicas cannot show."""
     module("sets", f"@quorate.command\ndef run(self):\n    seen = {{'b', 'c', 'a'}}\n    {body}\n")
@@ -307,7 +307,7 @@ def test_sets_have_the_same_order_on_all_replicas(module, body: str, result: obj
     "return len('%*d' % (n, 1))", "return len('%.*f' % (n, 1))",
     "return len((1).to_bytes(n, 'big'))", "return len('\\t'.expandtabs(n))", "return len([*range(n)])",
     "rows = []; rows.extend(range(n))", "return len(dict.fromkeys(range(n)))",
-])  # fmt: skip
+])
 def test_a_huge_argument_stops_the_call_and_not_the_node(module, body: str) -> None:
     module("huge", f"@quorate.command\ndef run(self, n):\n    {body}\n")
     huge = quorate.testing.TestedMachine(CLASSES["Huge", 1])
@@ -443,7 +443,7 @@ def test_state_in_attributes_is_warned_of(module) -> None:
     ("", "Kept.seen.setdefault('a', 1)", "Kept.seen"),
     ("", "def count(seen=[]): seen.append(1)\n    count()", "seen"),
     ("", "def count(*, seen={}): seen['a'] = 1\n    count()", "seen"),
-])  # fmt: skip
+])
 def test_state_outside_of_tables_is_warned_of(module, head: str, body: str, name: str) -> None:
     """A test does not show it, as both of its replicas have the same objects. Nodes lose it one by one."""
     with pytest.warns(UserWarning, match=rf"^{name} is forgotten when the node restarts, .*StateTable"):
@@ -453,7 +453,7 @@ def test_state_outside_of_tables_is_warned_of(module, head: str, body: str, name
 @pytest.mark.parametrize("line", [
     "self.rows['a'].append(1)", "self.rows['a']['b'] = 1", "self.rows['a']['b']['c'] += 1",
     "self.rows.get('a').update(b=1)", "del self.rows['a'][0]",
-])  # fmt: skip
+])
 def test_a_change_of_what_a_table_gave_is_warned_of(module, line: str) -> None:
     with pytest.warns(UserWarning, match="is a copy, and the table does not change .*: set the row anew"):
         module("copied", f"@quorate.command\ndef run(self):\n    {line}\n")
@@ -461,7 +461,7 @@ def test_a_change_of_what_a_table_gave_is_warned_of(module, line: str) -> None:
 
 @pytest.mark.parametrize(("power", "is_warned_of"), [
     ("x ** 0.5", True), ("x ** -0.5", True), ("x ** (1 / 3)", True), ("x ** 2", False), ("x ** 2.0", False),
-])  # fmt: skip
+])
 def test_a_root_that_depends_on_the_processor_is_warned_of(module, power: str, is_warned_of: bool) -> None:
     with pytest.warns(UserWarning, match="differs in its last digits") if is_warned_of else nullcontext():
         module("powers", f"@quorate.command\ndef run(self, x):\n    return {power}\n")
@@ -487,7 +487,7 @@ def test_variables_and_constants_are_not_warned_of(module) -> None:
             self.rows["b"] += [2]
             self.rows["c"] = self.rows["b"].pop()
             return [NAMES[0], self.rows.pop("a")]
-    """, head="SEEN = {}\nNAMES = ['a']")  # fmt: skip
+    """, head="SEEN = {}\nNAMES = ['a']")
 
 
 def test_other_modules_of_the_project_are_searched_and_warned_of(tmp_path, module, monkeypatch) -> None:
@@ -522,7 +522,7 @@ def test_a_syntax_error_names_its_line(module) -> None:
     ("self.after(0, self.run)", ": seconds is above 0"),
     ("self.after(1, print)", ": after.. takes a method of this machine"),
     ("raise ValueError(object())", "$"),
-])  # fmt: skip
+])
 def test_the_caller_learns_what_was_wrong_with_a_key_or_value(module, line: str, reason: str) -> None:
     module("wrong", f"@quorate.command\ndef run(self):\n    {line}\n")
     with pytest.raises(QuorateError, match=rf"\w+ in Wrong\.run, line 8{reason}"):
@@ -697,7 +697,7 @@ def test_a_call_that_names_another_class_or_only_a_version_is_refused() -> None:
             caller._send(
                 "bid", auction._primitive, MachineMachine.TYPE, 1, [name, version, "bid"],
                 encode_value(["vase", 5]),
-            )  # fmt: skip
+            )
     assert auction.ask("items") == []
 
 

@@ -47,7 +47,7 @@ ZONES = st.integers(-14 * 60, 14 * 60).map(lambda minutes: timezone(timedelta(mi
 SCALARS = (
     st.none() | st.booleans() | st.integers(INT_MIN, INT_MAX) | st.floats(allow_nan=False)
     | st.text(st.characters(exclude_categories=["Cs"])) | st.binary() | st.datetimes(timezones=ZONES)
-)  # fmt: skip
+)
 TEXT = st.text(st.characters(exclude_categories=["Cs"]), max_size=8)
 VALUES = st.recursive(
     SCALARS,
@@ -125,7 +125,7 @@ def test_the_canonical_form_has_the_keys_of_dicts_in_order(value: Any) -> None:
 @pytest.mark.parametrize("data", [
     b"", b"\xa2", b"\xa2\x61b\x01\x61a", b"\xa2\x61b\x01\x61a\x02x", b"\xbb" + b"\xff" * 9, b"\xbf\xa2\xff",
     b"\x82\xa2", b"\x81" * 30 + b"\xa2\x61b\x01\x61a\x02", b"\xa2\x61b\x01\x61a\x5a\xff\xff",
-])  # fmt: skip
+])
 def test_bytes_without_a_canonical_form_stay_as_they_are(data: bytes) -> None:
     assert canonical(data) == data
 

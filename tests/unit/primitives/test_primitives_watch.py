@@ -44,7 +44,7 @@ async def test_a_watch_reports_the_changes_of_a_value(port: LocalPort) -> None:
         assert await received(events, 5) == [
             ("put", None, "x", "before"), ("put", None, "y", "x"), ("expired", None, None, "y"),
             ("put", None, "z", None), ("removed", None, None, "z"),
-        ]  # fmt: skip
+        ]
 
 
 @pytest.mark.parametrize("pinned", [True, False])
@@ -60,7 +60,7 @@ async def test_a_watch_reports_the_changes_of_a_set(port: LocalPort, pinned: boo
         assert sorted(await received(events, 4), key=repr) == sorted(
             [("put", 1, None, None), ("removed", "before", None, None), ("put", "short", None, None),
              ("expired", "short", None, None)], key=repr,
-        )  # fmt: skip
+        )
     async with of.watch("x") as events:
         await of.add_all(["w", "x", "y"])
         assert await received(events, 1) == [("put", "x", None, None)]
@@ -83,7 +83,7 @@ async def test_a_watch_reports_the_changes_of_a_queue_with_indexes(
         assert await received(events, 5) == [
             ("removed", 0, None, "a"), ("put", 2, "c", None), ("removed", 1, None, "b"),
             ("put", 1, "b", None), ("cleared", None, None, None),
-        ]  # fmt: skip
+        ]
 
 
 async def test_a_watch_reports_the_changes_of_a_list_with_current_indexes(port: LocalPort) -> None:
@@ -135,7 +135,7 @@ async def test_each_change_of_leadership_is_observed_once_and_in_order(
     leaders = [(one.leader.data, one.term) if one.leader else None for one in seen]
     assert leaders[:8] == [
         None, (0, terms[0]), None, (1, terms[1]), None, (2, terms[2]), None, ("last", terms[3]),
-    ]  # fmt: skip
+    ]
     assert leaders[8] is not None
     assert leaders[8][0] == "next"
 

@@ -232,7 +232,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.OFFER_MANY, [0, 1], b"x"), (Op.OFFER_MANY, [None], b"x"), (Op.OFFER_MANY, [-1, 2], b"x"),
     (Op.POLL, [1], b""), (Op.POLL, [], b"x"), (Op.TAKE, [1], b""), (Op.TAKE, [], b"x"), (Op.CLEAR, [1], b""),
     (Op.CLEAR, [], b"x"),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)
@@ -256,6 +256,6 @@ def test_a_command_that_carries_too_much_is_refused(one: OneQueue) -> None:
     [(0, []), (9, []), (QueryOp.PEEK, [1]), (QueryOp.SIZE, [1]), (QueryOp.PAGE, []),
      (QueryOp.PAGE, [b"x", 1, True]), (QueryOp.PAGE, [b"", 0, True]), (QueryOp.PAGE, [b"", 1, 1]),
      (QueryOp.PAGE, [None, 1, True])],
-)  # fmt: skip
+)
 def test_a_malformed_query_is_refused(one: OneQueue, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

@@ -50,7 +50,7 @@ def missing(found: PrimitiveType) -> Iterator[str]:
         yield f'NAME = "{name}" and OPERATIONS: in {cls}Machine in primitives/{file}_machine.py'
     elif any(isinstance(node, ast.AsyncFunctionDef) for node in ast.walk(
         ast.parse(text(f"primitives/{file}_machine.py"))
-    )):  # fmt: skip
+    )):
         yield f"a machine without async, which mypyc compiles: in primitives/{file}_machine.py"
     handle = find(found.module, cls)
     if not (isinstance(handle, type) and issubclass(handle, Handle)):
@@ -95,7 +95,7 @@ def test_a_type_that_is_only_registered_lacks_everything() -> None:
     assert [lack.partition(":")[0] for lack in lacks] == [
         "the machine", "the handle", "the export", "the typed opener", "the blocking class",
         "the command group", "the workload", "the checker's model", "its operations", "its documentation",
-    ]  # fmt: skip
+    ]
     assert "class HighWater in primitives/high_water.py" in lacks[1]
 
 

@@ -119,7 +119,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.ADD_ALL, [b"x"], b""), (Op.ADD_ALL, [0, 1], b""),
     (Op.DISCARD_ALL, [0], b""), (Op.RETAIN, [], b""), (Op.RETAIN, [b""], b""),
     (Op.RETAIN, [0, b""], b""), (Op.RETAIN, [b"", b"", b""], b""), (Op.CLEAR, [1], b""),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)
@@ -151,7 +151,7 @@ def test_a_command_of_too_many_elements_is_refused(op: int) -> None:
      (QueryOp.PAGE, []), (QueryOp.PAGE, [b"", 0, True]), (QueryOp.PAGE, [b"", 1001, True]),
      (QueryOp.PAGE, ["", 1, True]),
      (QueryOp.PAGE, [b"", 1, 1])],
-)  # fmt: skip
+)
 def test_a_malformed_query_is_refused(op: int, args: list[Any]) -> None:
     group = Group()
     slot, primitive = create(Session(group), "s", SetMachine.TYPE)

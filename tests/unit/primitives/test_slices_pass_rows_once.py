@@ -96,7 +96,7 @@ def put_values(group: Group, who: Client, made: PrimitiveId, numbers: range) -> 
 def test_no_slice_walks_over_the_rows_that_earlier_slices_removed(
     machine: Machine, fill: Callable[[Group, Client, PrimitiveId, range], None], clear: int | None,
     args: list[object],
-) -> None:  # fmt: skip
+) -> None:
     rows = DeletedRows()
     group = small_group({machine.TYPE: machine}, rows=rows)
     who, other = group.client(), group.client("other")

@@ -65,7 +65,7 @@ async def test_a_sorted_map_answers_like_a_sorted_list(port: LocalPort, partitio
         neighbours = {
             "first": at(0), "last": at(len(order) - 1), "floor": at(high - 1), "ceiling": at(low),
             "lower": at(low - 1), "higher": at(high),
-        }  # fmt: skip
+        }
         for name, found in neighbours.items():
             args = () if name in ("first", "last") else (key,)
             assert await getattr(tags, name)(*args) == found

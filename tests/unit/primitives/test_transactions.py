@@ -45,7 +45,7 @@ async def test_all_steps_take_effect_in_order_with_one_revision(shop: Shop) -> N
         assert await shop.transact(
             (stock.add, -1), step(shipping.submit, "order", priority=3), (audit.append, "sold"),
             (audit.append, "twice"), (stock.get,),
-        ) == (4, 1, 0, 1, 4)  # fmt: skip
+        ) == (4, 1, 0, 1, 4)
         events = [await anext(tasks), await anext(entries), await anext(entries)]
     assert [event.value for event in events] == ["order", "sold", "twice"]
     assert {event.revision for event in events} == {before + 1} == {shop.group_of_raft.applier.revision}
@@ -58,7 +58,7 @@ async def test_an_argument_that_is_no_step_gets_the_remedy_for_its_mistake(shop:
     for wrong, remedy in [
         (stock.add, "in parentheses$"), (call, "do not call the method$"),
         (await stock.add(1), "has taken effect by itself$"),
-    ]:  # fmt: skip
+    ]:
         with pytest.raises(TypeError, match=remedy):
             await shop.transact(wrong)
     call.close()
@@ -101,7 +101,7 @@ async def test_the_error_of_a_step_is_the_cause(shop: Shop) -> None:
     for failing, kind in [
         ((stock.add, 2**63 - 1), quorate.OverflowRefused), ((prices.increment, "a"), TypeError),
         ((full.offer, 2), quorate.QueueFull), ((shop.list("empty").pop,), IndexError),
-    ]:  # fmt: skip
+    ]:
         with pytest.raises(NotApplied, match=r"step 4, .* failed: ") as info:
             await shop.transact((stock.add, 1), (prices.put, "a", "text"), (full.offer, 1), failing)
         assert type(info.value.__cause__) is kind
@@ -122,7 +122,7 @@ async def test_a_task_is_completed_with_its_result_or_not_at_all(shop: Shop) -> 
         await shop.transact((jobs.complete_many, [fourth, third]))
     assert [task.state for task in (first, removed, third, fourth)] == [
         "connected", "lost", "lost", "connected",
-    ]  # fmt: skip
+    ]
     assert await results.size() == 0
     async with first:
         assert (await shop.transact((first.complete,), (results.put, "a", 1)))[0] is True
@@ -205,7 +205,7 @@ async def test_a_call_that_needs_several_commands_changes_nothing(shop: Shop) ->
         (shop.queue("q").offer_many, many), (shop.list("l").extend, many), (shop.set("s").add_all, many),
         (shop.set("s").retain_all, many), (shop.counter_map("c").add_many, many),
         (shop.map("m").put_many, dict.fromkeys(many)), (shop.multimap("mm").put_many, list(enumerate(many))),
-    ]:  # fmt: skip
+    ]:
         with pytest.raises(quorate.TooLarge, match="of these 2000 items: split it"):
             await shop.transact((count.add, 1), (method, items))
     await shop.set("s").add_all(many)
@@ -214,7 +214,7 @@ async def test_a_call_that_needs_several_commands_changes_nothing(shop: Shop) ->
     for leaves_a_rest in [
         step(shop.set("s").retain_all, []), step(shop.counter_map("c").remove_zeros),
         step(shop.work_queue("w").clear, waiting_only=True),
-    ]:  # fmt: skip
+    ]:
         with pytest.raises(NotApplied, match="changes too much: split it"):
             await shop.transact((count.add, 1), leaves_a_rest)
     assert await shop.transact((count.get,), (shop.set("s").size,)) == (0, 2000)
@@ -231,7 +231,7 @@ async def test_steps_that_cannot_be_one_transaction_are_refused_with_the_remedy(
         ((shop.map("m").put, "a", object()), TypeError, "object"), ([add], TypeError, r"write \* before"),
         ((shop.lock("l", reentrant=True).try_acquire,), ValueError, "reentrant"),
         (4, TypeError, "do not call the method"), ((lambda: 1,), TypeError, "a step is a method"),
-    ]:  # fmt: skip
+    ]:
         with pytest.raises(kind, match=text):
             await shop.transact(add, wrong)
     with pytest.raises(ValueError, match="an earlier call changes the same primitive"):
@@ -255,20 +255,20 @@ MAP = {
     "get": ("a",), "get_and_put": ("a", 2), "get_many": (["a", "b"],), "increment": ("a",), "pop": ("a",),
     "put": ("b", 2), "put_if_absent": ("b", 2), "put_many": ({"b": 1},), "remove": ("a",), "replace": None,
     "set_ttl": ("a", 5), "size": (), "ttl": ("a",),
-}  # fmt: skip
+}
 SET = {
     "add": ("b",), "add_all": ("bc",), "clear": (), "contains": ("a",), "discard_all": (["a"],),
     "remove": ("a",), "retain_all": ([],), "size": (),
-}  # fmt: skip
+}
 SORTED = {
     "append": ("p",), "ceiling": ("a",), "count": (), "first": (), "floor": ("a",), "higher": ("",),
     "last": (), "lower": ("z",), "pop_first": (), "pop_last": (),
-}  # fmt: skip
+}
 KEYS = {
     "contains": ("a",), "entry": ("a",), "get": ("a",), "history": (), "put": ("b", "2"), "size": (),
     "put_if_absent": ("b", "2"), "remove": ("a",), "replace": None, "transact": ([], []), "compact": (2,),
     "remove_range": ("a", "b"),
-}  # fmt: skip
+}
 ARGUMENTS: dict[str, dict[str, Any]] = {
     "Map": MAP, "SortedMap": MAP | SORTED | {"append": ("p", 1)},
     "Set": SET | {"add_all": (["b", "c"],)},
@@ -311,7 +311,7 @@ ARGUMENTS: dict[str, dict[str, Any]] = {
     },
     "Kv": KEYS | {"grant": (5,), "keep_history": (5,)},
     "Etcd": KEYS | {"grant": (5,), "lease": (7,), "lease_keys": (7,), "renew": (7,), "revoke": (7,)},
-}  # fmt: skip
+}
 """For each class, the arguments of the methods that need some. None: a key, a value and their revision."""
 REFUSED = {
     "it may wait": "acquire take take_many stand wait enter receive send send_any Round.leave",
@@ -323,7 +323,7 @@ REFUSED = {
     "it concerns several locks": "Locks.acquire Locks.try_acquire HeldLocks.release",
     "it removes the name": "delete", "a transaction creates its": "exists",
     "it concerns the client": "position",
-}  # fmt: skip
+}
 """By reason: the methods that cannot be steps."""
 METHODS = [
     (name, method)

@@ -136,14 +136,14 @@ async def test_a_watch_of_a_subtree_sees_it_whole_and_nothing_else(port: LocalPo
         listed = [await events.__anext__() for _ in range(3)]
         assert [(event.kind, event.key, event.value) for event in listed] == [
             ("listed", "/a", None), ("listed", "/a/b", None), ("listed", "/a/b/c", 1),
-        ]  # fmt: skip
+        ]
         await tree.set("/ab", 2)
         await tree.set("/a/b/c", 2)
         await tree.remove("/a", recursive=True)
         received = [await events.__anext__() for _ in range(4)]
     assert [(event.kind, event.key) for event in received] == [
         ("put", "/a/b/c"), ("removed", "/a/b/c"), ("removed", "/a/b"), ("removed", "/a"),
-    ]  # fmt: skip
+    ]
 
 
 async def test_a_large_subtree_goes_in_parts_and_never_leaves_a_node_without_its_parent() -> None:
@@ -244,7 +244,7 @@ def test_leaders_refuse_malformed_paths(key: Any) -> None:
         (Op.SET, [b"\x03a\0", 0], b"x"), (Op.REMOVE, [b"\x03a\0", 4, 0], b""),
         (Op.REMOVE, [b"\x03", 0, 0], b""), (Op.CLEAR, [1], b""), (99, [], b""),
     ],
-)  # fmt: skip
+)
 def test_the_machine_refuses_what_an_older_leader_let_through(op: int, args: list[Any], body: bytes) -> None:
     one = OnePrimitive("t", Tree.TYPE)
     (who,) = one.sessions(1)

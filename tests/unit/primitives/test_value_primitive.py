@@ -140,7 +140,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.COMPARE_AND_SET, [0, 2, True], b"xy"), (Op.COMPARE_AND_SET, [0, 1, 1], b"xy"),
     (Op.COMPARE_AND_SET, [None, 1, True], b"xy"), (Op.UNSET, [], b""), (Op.UNSET, [0, 0], b"x"),
     (Op.UNSET, [0, -1], b""), (Op.UNSET, [True, 0], b""),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)

@@ -236,7 +236,7 @@ async def test_a_watch_tells_the_life_of_a_task(pair: Pair) -> None:
     assert found == [
         ("returned", id, None), ("died", id, None), ("returned", id, None), ("removed", id, None),
         ("put", id + 1, "new"), ("cleared", None, None),
-    ]  # fmt: skip
+    ]
     async with pair.queue.watch(initial=True) as events:
         last = await pair.other.submit("listed")
         event = await anext(events)
@@ -249,7 +249,7 @@ async def test_a_watch_tells_the_life_of_a_task(pair: Pair) -> None:
         lambda queue: queue.work(0), lambda queue: queue.work(True), lambda queue: queue.work(limit=0),
         lambda queue: queue.work(retry_in=-1), lambda queue: WorkQueue(queue._port, "", "x", attempts=0),
     ],
-)  # fmt: skip
+)
 def test_impossible_arguments_are_refused_at_once(pair: Pair, call: object) -> None:
     assert callable(call)
     with pytest.raises(ValueError, match=r"at least 1|is above 0|is 0 to"):

@@ -278,7 +278,7 @@ BAD: list[tuple[int, list[Any], bytes]] = [
     (Op.SUBMIT, [0, 0, 2], b"x"), (Op.SUBMIT, ["0", 0, 1], b"x"), (Op.TAKE, [], b""), (Op.TAKE, [None], b""),
     (Op.COMPLETE, [1], b""), (Op.COMPLETE, [1, 2], b"x"), (Op.FAIL, [1, 2], b""), (Op.FAIL, [1, 2, -1], b""),
     (Op.EXTEND, [1, 2, None], b""), (Op.RETRY, [-1], b""), (Op.REMOVE, [b"1"], b""), (Op.CLEAR, [1], b""),
-]  # fmt: skip
+]
 
 
 @pytest.mark.parametrize(("op", "args", "body"), BAD)
@@ -295,6 +295,6 @@ def test_a_malformed_command_is_refused_with_a_text(
     ("op", "args"),
     [(0, []), (9, []), (QueryOp.STATS, [1]), (QueryOp.GET, []), (QueryOp.PAGE, []),
      (QueryOp.DEAD_PAGE, [b"x", 1, True]), (QueryOp.PAGE, [None, 1, True])],
-)  # fmt: skip
+)
 def test_a_malformed_query_is_refused(one: OneWorkQueue, op: int, args: list[Any]) -> None:
     assert one.ask(op, *args).code == Code.BAD_REQUEST

@@ -58,7 +58,7 @@ def entries(first: int, *terms: int) -> list[Entry]:
 def replica(
     *terms: int, term: int = 0, vote: int = 0, commit: int = 0, applied: int = 0,
     membership: Membership = THREE_VOTERS, config: Config | None = None,
-) -> tuple[Replica, Log]:  # fmt: skip
+) -> tuple[Replica, Log]:
     """Replica 1 with a log of these terms."""
     log = Log(*terms)
     hard = HardState(Term(term or max(terms, default=0)), ReplicaId(vote), Index(commit))

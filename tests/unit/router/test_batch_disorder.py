@@ -40,7 +40,7 @@ class Disorder:
         self.driver = Driver(
             self.cluster, seed=seed, addresses=("node1:1", "node2:1"), delay_ms=(1, 15),
             settings=SessionSettings(window=self.random.choice((4, 20, 512))),
-        )  # fmt: skip
+        )
         self.records = Records(self.cluster)
         self.records.refuse = self._refusal
         self.ref = pinned_map("m")

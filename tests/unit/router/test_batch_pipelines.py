@@ -22,7 +22,7 @@ PRIMITIVE, OTHER = (PrimitiveId(SlotId(7), Revision(revision)) for revision in (
 def call(
     op: int = 1, *, type: int = 16, primitive: PrimitiveId = PRIMITIVE, partition: int = 0,
     deferred: bool = False, bytes_: int = 10,
-) -> Call:  # fmt: skip
+) -> Call:
     made = Call(CallKind.COMMAND, type, op, b"\x80", bytes(bytes_))
     made.primitive, made.partition, made.deferred = primitive, partition, deferred
     return made
@@ -56,14 +56,14 @@ def test_calls_for_one_operation_of_one_partition_share_a_record_in_their_order(
         {"op": 2}, {"primitive": OTHER}, {"partition": 1}, {"deferred": True}, {"type": 17},
         {"type": Type.SESSION}, {"type": Type.CATALOG},
     ],
-)  # fmt: skip
+)
 def test_a_different_call_gets_its_own_record_in_order(other: dict[str, Any]) -> None:
     of = pipeline(call(), call(), call(**other), call(), call())
     assert sequences(taken(of)) == [[1, 2], [3], [4, 5]]
 
 
 @pytest.mark.parametrize("alike", [{"deferred": True}, {"type": Type.SESSION}, {"type": Type.CATALOG},
-                                   {"type": Type.SYSTEM}])  # fmt: skip
+                                   {"type": Type.SYSTEM}])
 def test_deferred_calls_and_session_commands_never_share_a_record(alike: dict[str, Any]) -> None:
     assert sequences(taken(pipeline(*(call(**alike) for _ in range(3))))) == [[1], [2], [3]]
 
@@ -173,7 +173,7 @@ STEPS = st.lists(
         st.tuples(st.just("take"), st.integers(0, 12)),
     ),
     max_size=60,
-)  # fmt: skip
+)
 KINDS: list[dict[str, Any]] = [{}, {}, {"op": 2}, {"partition": 1}, {"deferred": True}, {"bytes_": 30_000}]
 
 

@@ -116,7 +116,7 @@ REFUSALS = {
     "BAD_REQUEST": encode_answer(Code.BAD_REQUEST, 0, b"not a batch"),
     "WRONG_SLOT as logged": encode_answer(Code.WRONG_SLOT, 9),
     "OUT_OF_ORDER": encode_answer(Code.OUT_OF_ORDER, 9),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize("answer", REFUSALS.values(), ids=list(REFUSALS))
@@ -422,7 +422,7 @@ def test_a_batch_that_is_answered_in_part_while_its_answers_wait_is_sent_again_a
         driver.command(ref, Op.PUT, [encode_key("a"), 0, PREVIOUS, 0], encode_value(bytes((at,)) * LARGE),
                        key=encode_key("a"))
         for at in range(40)
-    ]  # fmt: skip
+    ]
     begun_ms = driver.now_ms
     holding: list[int] = []
 

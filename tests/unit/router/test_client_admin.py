@@ -29,7 +29,7 @@ class BoundedNode:
         self.core: Any = SimpleNamespace(
             shard_map=SimpleNamespace(groups=dict.fromkeys(range(groups))), node_requests=self,
             catalog=SimpleNamespace(map=lambda _: None), cancel=self.cancel,
-        )  # fmt: skip
+        )
 
     def clock(self) -> int:
         return 0

@@ -44,7 +44,7 @@ class Groups:
             shard_map=Map(1, 1, 1, 2, 2, 2), cancel=lambda *_: None,
             catalog=SimpleNamespace(map=lambda _: None, names=self.names),
             node_requests=SimpleNamespace(shard_map=lambda everywhere: None, admin=self.admin),
-        )  # fmt: skip
+        )
 
     def clock(self) -> int:
         return 0

@@ -54,7 +54,7 @@ PATH = "/etcdserverpb.KV/Put"
 REQUEST = [
     (b":method", b"POST"), (b":scheme", b"http"), (b":path", PATH.encode()),
     (b"content-type", b"application/grpc"), (b"te", b"trailers"),
-]  # fmt: skip
+]
 
 
 class Server:
@@ -320,7 +320,7 @@ def test_a_wrong_message_fails_its_call_alone(sending: bytes, status: int) -> No
         block((b"te", b"gzip")), block((b"grpc-timeout", b"soon")), block((b"grpc-timeout", b"123456789S")),
         block((b"content-length", b"many")), block((b"", b"x")),
     ],
-)  # fmt: skip
+)
 def test_a_malformed_request_ends_only_its_stream(headers: bytes) -> None:
     server = greeted()
     server.take(frame(HEADERS, END_HEADERS | END_STREAM, 1, headers) + asked(3))

@@ -61,7 +61,7 @@ def test_the_headers_of_another_encoder_arrive(seed: int) -> None:
             for _ in range(random.randrange(8))
         ]
         shown = [hpack.HeaderTuple(*field) if random.random() < 0.8 else hpack.NeverIndexedHeaderTuple(*field)
-                 for field in fields]  # fmt: skip
+                 for field in fields]
         assert decoder.decode(encoder.encode(shown, huffman=random.random() < 0.5)) == fields
 
 

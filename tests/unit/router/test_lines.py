@@ -49,7 +49,7 @@ def test_a_node_runs_on_when_its_log_cannot_be_written(tmp_path: Path) -> None:
         done = subprocess.run(
             [sys.executable, "-c", NODE, str(tmp_path)], stderr=full, stdout=subprocess.PIPE,
             env=environment(), timeout=60, check=False,
-        )  # fmt: skip
+        )
     assert (done.returncode, done.stdout) == (0, b"1\n2\n3\n")
 
 
@@ -76,7 +76,7 @@ def test_the_journal_gets_the_priority_of_each_line_and_nothing_else_does(is_jou
         done = subprocess.run(
             [sys.executable, "-c", SERVICE], stderr=writing, env=environment(JOURNAL_STREAM=stream),
             timeout=60, check=False,
-        )  # fmt: skip
+        )
         writing.close()
         with reading.makefile() as lines:
             said = [line.partition('"level"')[0].rstrip("\n, ") for line in lines]

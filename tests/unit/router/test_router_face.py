@@ -26,7 +26,7 @@ def run(code: str, folder: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, str(program)], capture_output=True, text=True, timeout=GUARD_S, check=False,
         cwd=folder,
-    )  # fmt: skip
+    )
 
 
 @pytest.mark.parametrize("name", quorate.__all__)

@@ -103,7 +103,7 @@ def test_a_position_skips_no_event_of_a_slot_that_left_before_its_former_group_s
     here = next(
         ref for ref in refs
         if cell_of(driver, ref).owner is home and cell_of(driver, ref) is not cell_of(driver, moved)
-    )  # fmt: skip
+    )
     cluster.move(cell_of(driver, moved), next_group(cell_of(driver, moved)))
     target = cell_of(driver, moved).owner
     arrived = target.revision
@@ -154,7 +154,7 @@ def test_a_client_keeps_what_it_holds_and_awaits_in_a_group_when_another_slot_le
     other = next(
         at for at in counters
         if cell_of(driver, at).owner is home and cell_of(driver, at) is not cell_of(driver, ref)
-    )  # fmt: skip
+    )
     cell = cell_of(driver, other)
     cluster.move(cell, next_group(cell))
     driver.pass_ms(away_ms)

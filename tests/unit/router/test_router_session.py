@@ -478,7 +478,7 @@ def test_waiting_calls_fail_if_every_address_speaks_another_protocol() -> None:
             "the client speaks protocol version 2, the node versions 3 to 4: upgrade the client",
         ),
     ],
-)  # fmt: skip
+)
 def test_a_node_without_a_common_version_is_an_error_that_names_both_ranges(
     capabilities: Capabilities | None, text: str
 ) -> None:
@@ -532,7 +532,7 @@ def test_calls_follow_their_slot_to_its_new_owner_in_a_newer_map() -> None:
     sent, unsent, query = (
         driver.command(ref, CounterOp.ADD, [1]), driver.command(ref, CounterOp.ADD, [1]),
         driver.query(ref, CounterQuery.GET, []),
-    )  # fmt: skip
+    )
     driver.pass_ms(50)
     assert sent.sends and not unsent.sends
     leader = cluster.groups[GroupId(2)].leader

@@ -83,7 +83,7 @@ def test_names_partitions_and_keys_have_slots_that_never_change() -> None:
     primitive = PrimitiveId(SlotId(1), Revision(2))
     assert [slot_of_partition(b"salt", primitive, at) for at in (0, 3, 16383 - first, 16384 - first)] == [
         first, first + 3, 16383, 0
-    ]  # fmt: skip
+    ]
     assert partition_of_key(b"salt", b"\x03alice", 16) == xxh3_64_intdigest(b"salt\x03alice") % 16
 
 

@@ -443,12 +443,12 @@ def test_streams_follow_their_slots_to_other_groups() -> None:
     owners = [3 - group for group in old.owners]
     driver.core._cluster.on_map(driver.now_ms, [], ShardMap(
         2, old.cluster_id, old.salt, old.nodes, old.groups, owners, [2] * len(owners), old.leaders
-    ).encode())  # fmt: skip
+    ).encode())
     driver.pass_ms(10)
     assert {stream.partition: 3 - stream.session.group for stream in made.streams if stream.session} == before
     assert {one.session for group in driver.core.watches.streams.values() for one in group} == {
         driver.core.groups[GroupId(1)], driver.core.groups[GroupId(2)]
-    }  # fmt: skip
+    }
     assert cluster.streams.asked >= asked + 16
     assert not [one for one in cluster.streams.streams if one.request.epoch == 1]
 

@@ -51,7 +51,7 @@ def connection_errors() -> Iterator[None]:
 def persist(
     client: Client, then: Callable[[Any], object], method: Callable[..., Any], /, *arguments: Any,
     **options: Any,
-) -> None:  # fmt: skip
+) -> None:
     """Starts a call that does no harm twice, and repeats it after transient errors. Then calls ``then`` with
     the result, or with None if the call cannot succeed."""
 

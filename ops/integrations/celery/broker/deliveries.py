@@ -30,7 +30,7 @@ class Consumer:
     def __init__(
         self, deliveries: Deliveries, tag: str, supply: LocalQueue | Prefetcher,
         callback: Callable[[Any], object], *, no_ack: bool,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._deliveries: Final = deliveries
         self._callback: Final = callback
         self.tag: Final = tag

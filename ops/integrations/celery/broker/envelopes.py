@@ -23,7 +23,7 @@ ends the caller's wait."""
 _PROPERTIES: Final = (
     "app_id", "cluster_id", "correlation_id", "delivery_mode", "expiration", "message_id", "priority",
     "reply_to", "timestamp", "type", "user_id",
-)  # fmt: skip
+)
 """Those of AMQP. Celery also passes a task's other options as properties, and they need not be JSON."""
 _TTL_MIN: Final = 0.001
 _FRAMING_BYTES: Final = 64
@@ -80,7 +80,7 @@ def seal(message: dict[str, Any], exchange: str, key: str, eta_lead: float) -> E
     head = dumps({
         "exchange": exchange, "content_type": message["content_type"],
         "content_encoding": message["content_encoding"], "headers": headers, "properties": properties,
-    })  # fmt: skip
+    })
     due_in = max(0.0, _seconds_until(headers.get("eta")) or 0.0)
     delay = min(max(0.0, due_in - eta_lead), SECONDS_MAX)
     ttl = None
@@ -133,7 +133,7 @@ def unseal(value: Any) -> dict[str, Any]:
             "content_encoding": head["content_encoding"], "headers": dict(head["headers"]),
             "properties": dict(head["properties"]),
             "delivery_info": {"exchange": head["exchange"], "routing_key": value["key"]},
-        }  # fmt: skip
+        }
     except (KeyError, TypeError, ValueError) as error:
         raise ValueError(f"it is not a kombu message ({error!r})") from error
 

@@ -13,7 +13,7 @@ from quorate.ops.integrations.clients import CLIENT_OPTIONS
 _OF_KOMBU: Final = (
     "callback", "connect_retries_timeout", "errback", "interval_max", "interval_start", "interval_step",
     "max_retries",
-)  # fmt: skip
+)
 """kombu itself reads these from the transport's options."""
 _WITHOUT_EFFECT: Final = ("confirm_publish", "polling_interval", "visibility_timeout")
 """Options of other brokers that a project may keep: Quorate always confirms, never polls, and has

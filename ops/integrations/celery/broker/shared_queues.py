@@ -88,7 +88,7 @@ class Outcomes:
                     logger.warning(
                         "a message of %r was acknowledged after its session was lost, and may have been"
                         " delivered again; raise the transport option 'session_timeout'", queue.name,
-                    )  # fmt: skip
+                    )
                     queue.remove(task.id)
                 self._parts.discard(reference_in(task.value), timeout=None)
         except QuorateError as error:

@@ -50,7 +50,7 @@ class Stage:
     def batch(
         self, op: int, *commands: tuple[list[Any], bytes], who: Session | None = None,
         primitive: PrimitiveId | None = None, type_: int | None = None, **rest: Any,
-    ) -> list[Answer]:  # fmt: skip
+    ) -> list[Answer]:
         return (who or self.session).send_batch(
             self.slot, primitive or self.id, 0, self.type if type_ is None else type_, op, commands, **rest
         )
@@ -116,7 +116,7 @@ def test_commands_that_are_all_ok_and_no_more_are_answered_as_a_run_and_else_one
     mixed = put(5, value, b"", value)
     assert (mixed[0], codes([decode_answer(each) for each in answers_of(mixed)])) == (
         Code.BATCH, [Code.OK, Code.BAD_REQUEST, Code.OK]
-    )  # fmt: skip
+    )
     whole = put(1, *[value] * 7)
     assert answers_of(whole) == [*ok[:3], ok[5], *answers_of(mixed)]
     stage.group.reload()

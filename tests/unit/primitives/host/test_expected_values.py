@@ -115,7 +115,7 @@ def test_expected_dicts_in_a_batch_match_in_any_order_of_keys(stage: Stage) -> N
         SESSION_ID, stage.session.number, SLOT, 1, first, first - 1, stage.map, 0, Map.TYPE,
         mapops.Op.COMPARE_AND_SET, (), [[key, 0, len(expected[0])] for key in keys],
         [was + new for was, new in zip(expected, news, strict=True)],
-    ))  # fmt: skip
+    ))
     stage.node.ask([record])
     assert [stage.get(key) for key in keys] == [news[0], encode_value(HELD), news[2], b""]
 

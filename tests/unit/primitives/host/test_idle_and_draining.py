@@ -31,7 +31,7 @@ TAKE: dict[int, tuple[int, list[Any], bytes]] = {
 GIVE = {
     LOCK: lock_machine.Op.RELEASE, READ_WRITE: read_write_lock_machine.Op.RELEASE,
     ELECTION: election_machine.Op.RESIGN,
-}  # fmt: skip
+}
 TIMEOUT_MS = 10_000
 
 

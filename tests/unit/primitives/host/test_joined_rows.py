@@ -81,7 +81,7 @@ class Pair:
     def send(
         self, number: int, sequence: int, primitive: PrimitiveId, type: int, op: int, args: list[Any],
         body: bytes = b"", who: bytes = ME,
-    ) -> Answer | None:  # fmt: skip
+    ) -> Answer | None:
         command = Command(who, number, 0, self.epoch, sequence, 0, primitive, 0, type, op, (), args, body)
         return self.apply(encode_command(command))
 

@@ -45,7 +45,7 @@ class Keeper(Machine):
             for number in range(COUNT):
                 previous = b"" if before is None else before[:8] + (
                     int.from_bytes(before[8:], "big") + number
-                ).to_bytes(2, "big")  # fmt: skip
+                ).to_bytes(2, "big")
                 event_id = ctx.emit(16, b"%d" % number, body, previous=previous, kept=True)
                 first = first or event_id
         ctx.table(0).put(_LAST, first or b"")

@@ -102,7 +102,7 @@ class Walk:
             QUEUE: [(1, [], value), (3, [], b""), (4, [], b""), (5, [], b"")],
             ELECTION: [(1, [], value), (2, [self.seen(slot)], b""), (3, [self.seen(slot)], b"")],
             LIST: [(2, [len(value)], value), (4, [0], b""), (5, [], b"")],
-        }  # fmt: skip
+        }
         return random.choice(commands[type])
 
     def query(self) -> None:
@@ -113,7 +113,7 @@ class Walk:
                 (MAP, 1, [key]), (MAP, 3, []), (MAP, 4, [b"", 100, True]), (MAP, 6, [key]), (COUNTER, 1, []),
                 (LOCK, 1, []), (VALUE, 1, []), (SET, 2, []), (SET, 3, [b"", 100, True]), (QUEUE, 2, []),
                 (QUEUE, 3, [b"", 100, True]), (ELECTION, 1, []), (ELECTION, 2, [b""]), (LIST, 2, []),
-            ]  # fmt: skip
+            ]
             self.world.query(
                 self.random.choice(slots), *self.random.choice([one for one in asked if one[0] in self.types])
             )

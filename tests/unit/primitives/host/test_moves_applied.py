@@ -117,7 +117,7 @@ def test_a_frozen_slot_serves_nothing() -> None:
     command = Command(
         numbering.session_id, numbering.number, SlotId(0), 1, 9, 0, CATALOG_ID, 0, Type.SESSION,
         SessionOp.NOOP, (), [], b"",
-    )  # fmt: skip
+    )
     (answer,) = made.apply(0, encode_command(command)).answers
     assert answer is not None
     assert answer[0] == Code.WRONG_SLOT

@@ -254,7 +254,7 @@ def test_a_retry_of_a_failed_command_gets_its_failure() -> None:
         ("refused", Code.OVERFLOW), ("none", Code.MACHINE_FAILED), ("text", Code.MACHINE_FAILED),
         ("code", Code.MACHINE_FAILED), ("pending", Code.MACHINE_FAILED), ("three", Code.MACHINE_FAILED),
     ],
-)  # fmt: skip
+)
 def test_a_refusal_or_malformed_result_undoes_all_writes(name: str, code: int) -> None:
     group, who, probe = probed()
     assert code_of(group, who, probe, Op.RESULT, [name]) == code

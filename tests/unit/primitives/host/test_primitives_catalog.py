@@ -28,7 +28,7 @@ PROBE = Probe.TYPE
 def _create(
     group: Group, who: Client, namespace: Any, name: Any, type: Any, partitions: Any,
     config: bytes | None = None,
-) -> Answer:  # fmt: skip
+) -> Answer:
     args, body = create_arguments(namespace, name, type, partitions, config)
     answer = group.command(who, CATALOG_ID, CatalogOp.CREATE, args, body, type=Type.CATALOG)
     assert answer is not None
@@ -119,7 +119,7 @@ def test_names_and_ids_are_looked_up_across_a_reload() -> None:
         ["", "a", PROBE, PARTITIONS_MAX + 1], ["", "a", PROBE, True], ["", "a", 99, 0], ["", "a", 99, 4],
         ["", "a", Type.CATALOG, 0], ["", "a", None, 0], [None, "a", PROBE, 0],
     ],
-)  # fmt: skip
+)
 def test_a_creation_that_makes_no_sense_is_refused(args: list[Any]) -> None:
     group, who = _group()
     assert _create(group, who, *args).code == Code.BAD_REQUEST
@@ -134,7 +134,7 @@ def test_questions_that_make_no_sense_are_refused() -> None:
     group, _ = _group()
     for op, *args in ((99,), (CatalogOp.LOOKUP, "a"), (CatalogOp.LOOKUP, 1, 2), (CatalogOp.LOOKUP_ID, "a"),
                       (CatalogOp.LOOKUP_ID, -1), (CatalogOp.LIST, "", "", None, 1, 0),
-                      (CatalogOp.LIST, "", "", "", 0, 0)):  # fmt: skip
+                      (CatalogOp.LIST, "", "", "", 0, 0)):
         assert _ask(group, op, *args).code == Code.BAD_REQUEST
 
 

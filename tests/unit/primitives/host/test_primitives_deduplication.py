@@ -82,7 +82,7 @@ STEPS = st.lists(
     st.tuples(st.sampled_from(("answer", "long", "run", "wait", "grant", "withdraw", "acknowledge", "flush")),
               st.integers(0, 4), st.booleans()),
     max_size=40,
-)  # fmt: skip
+)
 
 
 @given(STEPS)

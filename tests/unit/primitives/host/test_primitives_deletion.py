@@ -230,7 +230,7 @@ def test_watches_are_told_that_their_primitive_was_deleted() -> None:
     delete(who, "few", Map.TYPE)
     assert [(target_, row[0]) for target_, _, row in events] == [
         (target, EventKind.PUT), (target, EventKind.DELETED),
-    ]  # fmt: skip
+    ]
 
 
 def _kept(applied: object, events: list[tuple[bytes, bytes, bytes]]) -> object:

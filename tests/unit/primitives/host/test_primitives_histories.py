@@ -40,7 +40,7 @@ NOT_TAKEN = (Code.SESSION_LOST, Code.OUT_OF_ORDER, Code.ANSWERS_FULL)
 LIMITS = ApplierLimits(
     answers_stored_max=6, sessions_max=5, rows_a_command_max=20, cache_bytes_max=2000,
     history=HistoryLimits(events_max=6, bytes_max=700, age_ms=600_000),
-)  # fmt: skip
+)
 SLOTS = (1, 2)
 CLIENTS = 3
 KEPT = 5
@@ -59,7 +59,7 @@ OPS = st.one_of(
     st.tuples(st.just(Op.WRITE), st.integers(15, 25).map(lambda rows: [rows])),
     st.tuples(st.just(Op.RAISE), st.integers(0, 4).map(lambda writes: [writes, "value"])),
     st.tuples(st.just(Op.RESULT), st.sampled_from(["refused", "condition", "none"]).map(lambda name: [name])),
-)  # fmt: skip
+)
 CLIENT = st.integers(0, CLIENTS - 1)
 STEPS = st.one_of(
     st.tuples(st.just("command"), CLIENT, st.sampled_from(SLOTS), OPS, st.integers(0, 3)),
@@ -110,7 +110,7 @@ class Script:
             record = drive.record(
                 who, probes[slot], op, arguments, type=PROBE, slot=slot, acknowledged=floor,
                 exceptions=exceptions,
-            )  # fmt: skip
+            )
         else:
             client, slot, behind = args
             who = self.whos[client]
@@ -118,7 +118,7 @@ class Script:
             record = drive.record(
                 who, CATALOG_ID, SessionOp.WITHDRAW, [number], type=Type.SESSION, slot=slot,
                 acknowledged=max(number - 1, 0),
-            )  # fmt: skip
+            )
         self.sent.append(record)
         return [record]
 

@@ -59,7 +59,7 @@ ENCODED += [
     (Open(SlotId(1), PRIMITIVE, 3, 16, Revision(4), b"c"),
      encode_open(Open(SlotId(1), PRIMITIVE, 3, 16, Revision(4), b"c"))),
     (Internal(2, 1, ["a"], b"body"), encode_internal(Internal(2, 1, ["a"], b"body"))),
-]  # fmt: skip
+]
 QUERY = Query(SlotId(2), 3, PRIMITIVE, 5, 16, 1, 0, 9, [b"k"], b"body")
 
 

@@ -60,7 +60,7 @@ class Slot:
         return {
             key: row for key, row in self.group.state().items()
             if any(id in key for id in ids) or key[14] == HostTable.TIMER
-        }  # fmt: skip
+        }
 
 
 @pytest.mark.parametrize(("type_", "op"), COMMANDS, ids=[f"{NAMES[type_]} {op}" for type_, op in COMMANDS])
@@ -125,7 +125,7 @@ def test_a_transaction_that_arrives_twice_is_applied_once() -> None:
     record = slot.group.record(
         slot.session, CATALOG_ID, CatalogOp.TRANSACT, [], encode_parts([add, add]), type=Type.CATALOG,
         slot=slot.slot,
-    )  # fmt: skip
+    )
     first = slot.group.one(record)
     slot.group.reload()
     assert slot.group.one(record) == first

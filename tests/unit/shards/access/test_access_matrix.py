@@ -124,7 +124,7 @@ OF_SESSIONS: Final = {"NOOP", "WITHDRAW", "CANCEL", "JOIN", "ATTEND", "LET_GO"}
 """They concern the client's own session only, and need no right. Only ATTEND needs that to write."""
 FRAMES: Final = {
     "OPS", "MAP_REQUEST", "KEEPALIVE", "STATUS_REQUEST", "WATCH", "CREDIT", "UNWATCH", "ADMIN", "TRACES",
-}  # fmt: skip
+}
 """Those that clients may send. MAP_REQUEST, KEEPALIVE and TRACES are for every user, CREDIT and UNWATCH for
 watches that have begun."""
 ADMINISTRATION: Final = {
@@ -141,7 +141,7 @@ ADMINISTRATION: Final = {
         ),
         ADMIN,
     ),
-}  # fmt: skip
+}
 """The right that each operation needs for everything."""
 
 
@@ -177,7 +177,7 @@ def test_the_tables_name_every_operation() -> None:
 
 @pytest.mark.parametrize(("user", "code"), [
     ("nobody", Code.UNKNOWN_PRIMITIVE), ("reader", Code.DENIED), ("writer", Code.BAD_REQUEST),
-])  # fmt: skip
+])
 def test_only_a_writer_learns_of_a_deletion_by_attending(users: Users, user: str, code: int) -> None:
     users.enter(user)
     primitive = next(iter(users.primitives.values()))
@@ -245,7 +245,7 @@ def test_operations_on_names_need_the_right_for_the_name(users: Users, user: str
     arguments: dict[str, list[Any]] = {
         "CREATE": ["", name, type_, 0], "DELETE": ["", name, type_, 0], "LOOKUP": ["", name],
         "LOOKUP_ID": [primitive.revision], "NAME": [primitive.revision], "LIST": ["", "", "", 100, 0],
-    }  # fmt: skip
+    }
     described = OPERATIONS[Type.CATALOG]
     for is_query, known in ((False, described.commands), (True, described.queries)):
         for op, operation in known.items():
@@ -266,7 +266,7 @@ def test_a_listing_has_only_what_the_user_may_read(users: Users) -> None:
     query = Query(
         SlotId(GROUP_SLOT), 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.LINEARIZABLE, 0,
         ["", "", "", 1000, 0], b"",
-    )  # fmt: skip
+    )
     seen = {}
     for user in ("some", "root"):
         users.enter(user)
@@ -299,7 +299,7 @@ def test_operating_the_cluster_needs_rights_for_everything(users: Users, user: s
     known = {
         *admin._of_groups.operations, *admin._of_cluster.operations, *admin._observation.of_groups,
         *admin._observation.of_nodes, *admin._observation.of_this_node,
-    }  # fmt: skip
+    }
     assert known == ADMINISTRATION.keys()
     right = {"monitor": READ, "root": ADMIN}.get(user, Right.NONE)
     users.enter(user)

@@ -76,7 +76,7 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
     users.frame(FrameKind.OPS, encode_requests([
         (at, FAR, users.record(type_, users.far[type_], op, is_query=is_query))
         for at, (type_, op, is_query, _) in enumerate(known)
-    ])[HEADER_BYTES:])  # fmt: skip
+    ])[HEADER_BYTES:])
     for type_, (slot, revision) in users.far.items():
         request = WatchRequest(type_, FAR, slot, 1, slot, revision, 0, type_, FROM_NOW, 0, b"", 99)
         users.frame(FrameKind.WATCH, encode_watch(request)[HEADER_BYTES:])
@@ -95,7 +95,7 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
         at: decode_answer(answer).code
         for frame in users.received if frame[4] == FrameKind.ANSWERS
         for at, answer in decode_answers(frame[HEADER_BYTES:])
-    }  # fmt: skip
+    }
     ended = [frame for frame in users.received if frame[4] == FrameKind.WATCH_ENDED]
     if event in ("closed", "token ended"):
         assert not went_on and not answers and not ended

@@ -80,7 +80,7 @@ def test_no_page_of_a_listing_tells_a_name_that_the_user_may_not_read(
         query = Query(
             SlotId(GROUP_SLOT), 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.LINEARIZABLE, 0,
             ["", "", after, rows, 0], b"",
-        )  # fmt: skip
+        )
         [answer] = users.ask([encode_query(query)])
         listed, after = decode_listed(answer.result)
         seen += [one.name for one in listed]

@@ -59,7 +59,7 @@ class Stage(Led):
         cluster: Any = SimpleNamespace(state=None, shard_map=SimpleNamespace(
             groups={1: None, 7: SimpleNamespace(replicas=((9, OTHER),))},
             nodes={OTHER: SimpleNamespace(name="n2")},
-        ))  # fmt: skip
+        ))
         here = Groups()
         here.all[GroupId(1)] = self.driver
         unused: Any = None
@@ -72,7 +72,7 @@ class Stage(Led):
             under_way, GroupAdministration(NODE, here.touch, out, unused, under_way.wait, under_way.reply),
             ClusterAdministration(NODE, cluster, up, {}, unused, unused, {}),
             Observation(cluster, here.all, bytes(16), unused, NoProcess(), unused, unused, unused),
-        )  # fmt: skip
+        )
         self.guard = Guard(CLIENT, Caller("10.0.0.7", "alice"))
         self.guard.allow((), is_free=True)
 
@@ -107,7 +107,7 @@ class Stage(Led):
         self.peers = [
             (node, kind, unpack(payload))
             for node, sent in effects.peers.items() for _, data in sent for kind, payload in sections(data)
-        ]  # fmt: skip
+        ]
         replies = []
         for frame in effects.clients.get(CLIENT, []):
             assert frame[4] == FrameKind.ADMIN_REPLY
@@ -129,7 +129,7 @@ def test_invalid_requests_are_refused_with_a_reason() -> None:
     wrong: list[list[Any]] = [
         ["dance", 1], ["group"], ["group", "1"], ["group", 99], ["group-transfer", 1], ["sessions", 1],
         ["group-transfer", 1, 9], ["session", 1, "id"], ["session-end", 1], ["sessions", 1, None],
-    ]  # fmt: skip
+    ]
     for number, request in enumerate(wrong):
         stage.ask(number, *request)
     replies = stage.replies()
@@ -220,7 +220,7 @@ def test_a_request_is_forwarded_and_fails_without_a_reply_in_time() -> None:
     assert stage.replies() == []
     assert [(node, kind, rest[1:]) for node, kind, rest in stage.peers] == [
         (OTHER, SectionKind.ADMIN, ["group", 1]), (OTHER, SectionKind.ADMIN, ["group", 7]),
-    ]  # fmt: skip
+    ]
     stage.admin.replied(0, OTHER, pack([stage.peers[0][2][0], Code.OK, "", encode_value({"group": 1})]))
     assert stage.replies() == [(1, Code.OK, "", {"group": 1})]
     stage.admin.tick(WAIT_MS)
@@ -239,7 +239,7 @@ def test_a_node_serves_forwarded_requests_only_for_groups_that_it_leads() -> Non
     assert [(node, kind) for node, kind, _ in stage.peers] == [(OTHER, SectionKind.ADMIN_REPLY)] * 3
     assert sorted(rest[:2] for _, _, rest in stage.peers) == [
         [7, Code.OK], [8, Code.UNAVAILABLE], [9, Code.BAD_REQUEST],
-    ]  # fmt: skip
+    ]
 
 
 @pytest.mark.parametrize("payload", [b"", b"\xff", pack([]), pack([1]), pack(["1", "group", 1])])

@@ -90,7 +90,7 @@ def test_a_removal_cannot_be_cancelled_once_the_node_has_left_group_0() -> None:
     engines.ask(1, "member-remove", 4, False)
     engines.run_until(lambda: not any(
         one.node == 4 and one.role != ReplicaRole.LEAVING for one in engines.state.placements[SYSTEM_GROUP]
-    ))  # fmt: skip
+    ))
     assert 4 in engines.state.members
     assert "n4 has left already" in engines.ask(1, "member-remove", 4, True)
     engines.run_until(lambda: 4 not in engines.state.members)
@@ -102,7 +102,7 @@ def test_a_removal_goes_on_if_its_cancellation_crossed_the_departure_from_group_
     engines.ask(1, "member-remove", 4, False)
     engines.run_until(lambda: not any(
         one.node == 4 and one.role != ReplicaRole.LEAVING for one in engines.state.placements[SYSTEM_GROUP]
-    ))  # fmt: skip
+    ))
     member = engines.state.members[NodeId(4)]
     engines.log(member_record(member, member._replace(state=NodeState.ACTIVE)))
     assert engines.state.members[NodeId(4)].state == NodeState.ACTIVE

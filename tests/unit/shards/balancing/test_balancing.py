@@ -47,7 +47,7 @@ def founded(
         next_replica += len(chosen)
     members = {
         node: Member(node, labels=(("zone", f"z{node % zones}"),) if zones else ()) for node in ids
-    }  # fmt: skip
+    }
     owners = rebalance([None] * SLOTS, [GroupId(group) for group in range(1, groups + 1)])
     shard_map = ShardMap(1, b"c" * 16, b"salt", infos, {}, owners, [1] * SLOTS)
     settings = {"leaders": "together"} if together else {}
@@ -70,7 +70,7 @@ def joined(state: ClusterState, count: int, /, **fields: object) -> ClusterState
         state = state._replace(
             shard_map=shard_map, members={**state.members, node: Member(node, **fields)},  # type: ignore[arg-type]
             placements={**state.placements, SYSTEM_GROUP: system}, next_replica=state.next_replica + 1,
-        )  # fmt: skip
+        )
     return state
 
 

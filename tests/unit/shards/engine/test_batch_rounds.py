@@ -179,12 +179,12 @@ def test_a_forwarded_batch_is_answered_under_its_request(leads: bool) -> None:
         return next(
             answer for frame in engines.to_clients[node, 7] if frame[4] == FrameKind.ANSWERS
             for at, answer in decode_answers(frame[HEADER_BYTES:]) if at == request
-        )  # fmt: skip
+        )
 
     releases = CommandBatch(
         caller.id, caller.number, SLOT, EPOCH, caller.sequence + 1, 0, lock, 0, LockMachine.TYPE,
         Op.RELEASE, (), [[1], [2], [3]], [b""] * 3,
-    )  # fmt: skip
+    )
     first = send(1, encode_batch(releases))
     parts = answers_of(first)
     assert len(parts) == 3

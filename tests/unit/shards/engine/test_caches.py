@@ -61,7 +61,7 @@ class Naming(Engines):
         self._send(group, encode_command(Command(
             SESSION, session.number, slot, shard_map.epoch(slot), sequence, sequence - 1, CATALOG_ID, 0,
             Type.CATALOG, CatalogOp.CREATE, (), args, body,
-        )))  # fmt: skip
+        )))
         self.run(5)
 
     def look_up(self, node: NodeId, name: str) -> bytes:

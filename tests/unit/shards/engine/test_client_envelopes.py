@@ -31,7 +31,7 @@ def engine_with_a_client(clock: Clock) -> Engine:
     engine = Engine(
         node=node, boot_id=bytes(16), store=SimStore(Disk()), clock=clock, random=Random(1),
         settings=EngineSettings(),
-    )  # fmt: skip
+    )
     engine.start()
     engine.client_opened(CLIENT, Caller("test"))
     return engine

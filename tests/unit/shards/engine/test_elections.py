@@ -68,7 +68,7 @@ def test_the_loss_of_a_node_wakes_only_the_groups_that_it_led() -> None:
     others = [
         (driver, driver.rests_since_ms) for node in NODES[:2] for driver in nodes.up[node].groups.values()
         if driver.leader_node != lost
-    ]  # fmt: skip
+    ]
     nodes.crash(lost)
     nodes.run(lambda: nodes.are_at_rest)
     assert len(others) > GROUPS

@@ -58,7 +58,7 @@ class Stage:
         writer: Any = SimpleNamespace(
             batch=lambda: SimpleNamespace(is_empty=False), write=self._write, sync_last=self._sync_last,
             log_times=LogTimes(MemoryNotes(), b""),
-        )  # fmt: skip
+        )
         self.flushes = Flushes(
             NodeId(node), self.drivers, {}, lambda: self.awaited, settings, writer, 0
         )

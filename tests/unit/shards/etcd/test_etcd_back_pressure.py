@@ -220,7 +220,7 @@ async def test_a_malformed_message_ends_only_its_stream_and_is_no_fault_of_the_n
         ("DeleteRange", {**PREFIX, "prev_kv": True}, ANY), ("Lock", {"name": b"a"}, 0),
         ("Txn", {"success": [{"request_txn": {"failure": [{"request_range": {}}] * 5}}]}, 5),
     ],
-)  # fmt: skip
+)
 def test_a_request_tells_how_many_entries_its_answer_may_have(kind: str, fields: Any, entries: int) -> None:
     assert Weight(f"/service/{kind}".encode(), encode(f"{kind}Request", fields)).entries == entries
 

@@ -56,7 +56,7 @@ async def serving_keys(*, polled: bool = True) -> AsyncIterator[tuple[Stage, Key
     async with serving(
         polled=polled, unary={b"/etcdserverpb.KV/Range": keys.range},
         streaming={b"/etcdserverpb.Watch/Watch": keys.watch},
-    ) as stage:  # fmt: skip
+    ) as stage:
         yield stage, keys
 
 
@@ -217,7 +217,7 @@ async def test_a_connection_goes_on_behind_any_body(carrier: Any) -> None:
             ("/v3/kv/range", b'{"key":"%b"}' % (b"A" * (4 << 20)), 429), ("/v3/kv/range", b"{]", 400),
             ("/v3/nothing", bytes(200_000), 404), ("/v3/watch", b"[]", 400),
             ("/v3/kv/range", b" " * 100_000 + b"{}\n" * 300_000 + b"nonsense", 200),
-        ):  # fmt: skip
+        ):
             await client.begin(path, [])
             await client.send(body, is_end=True)
             await client.next()

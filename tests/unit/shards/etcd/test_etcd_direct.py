@@ -33,7 +33,7 @@ RANGES = some.fixed_dictionaries({}, optional={
     "key": KEYS, "range_end": KEYS, "revision": NUMBERS, "serializable": some.booleans(),
     "keys_only": some.booleans(), "count_only": some.booleans(), "limit": some.integers(0, 3),
     "sort_order": some.integers(0, 2),
-})  # fmt: skip
+})
 
 
 @given(PUTS)

@@ -42,13 +42,13 @@ def test_requests_may_name_fields_and_numbers_in_both_ways() -> None:
     schema = "RangeRequest"
     whole = {
         "key": b"a", "range_end": b"\xff", "limit": 7, "revision": 1 << 62, "sort_order": 2, "keys_only": True
-    }  # fmt: skip
+    }
     for told in (
         {"key": "YQ==", "range_end": "/w==", "limit": "7", "revision": str(1 << 62), "sort_order": "DESCEND",
          "keys_only": True, "of_a_later_release": [1]},
         {"key": "YQ==", "rangeEnd": "/w==", "limit": 7, "revision": 1 << 62, "sortOrder": 2,
          "keysOnly": True},
-    ):  # fmt: skip
+    ):
         assert read_messages(schema, json.dumps(told).encode()) == [encode(schema, whole)]
 
 
@@ -59,7 +59,7 @@ def test_answers_leave_out_what_has_no_value_and_tell_large_numbers_as_texts() -
     shown = {"key": "aw==", "mod_revision": str(1 << 60)}
     assert to_json(schema, CLASSES[schema](**sent).SerializeToString()) == {
         "header": {"revision": "3"}, "events": [{"kv": shown}, {"type": "DELETE", "kv": shown}]
-    }  # fmt: skip
+    }
 
 
 def test_base64_may_have_several_lines() -> None:
@@ -85,7 +85,7 @@ def test_a_number_that_is_not_whole_or_too_large_is_refused(number: bytes) -> No
     {"compare": [{"key": b"a", "target": 9}]}, {"compare": [{"key": b"a", "result": -1}]},
     {"success": [{"request_range": {"key": b"a", "sort_order": 9}}]},
     {"failure": [{"request_range": {"key": b"a", "sort_target": 5}}]},
-])  # fmt: skip
+])
 def test_unknown_members_of_enumerations_are_refused(fields: Any) -> None:
     with pytest.raises(Failure, match=r"no compare has|invalid sort option") as caught:
         transaction_of(CLASSES["TxnRequest"](**fields))
@@ -101,7 +101,7 @@ def test_a_stream_may_have_several_requests() -> None:
 @pytest.mark.parametrize("body", [
     b"[]", b"{", b"\xff", b'{"key":"?"}', b'{"key":7}', b'{"limit":"x"}', b'{"limit":1e400}', b'{"limit":[]}',
     b'{"keys_only":1}', b'{"sort_order":"UP"}', b'{"limit":%d}' % (1 << 64), b'{"key":' * 100_000,
-])  # fmt: skip
+])
 def test_other_requests_are_refused(body: bytes) -> None:
     with pytest.raises(Failure) as refused:
         read_messages("RangeRequest", body)
@@ -117,13 +117,13 @@ def any_fields(kind: str, random: Random, depth: int = 0) -> dict[str, Any]:
         return random.choice({
             "int": (0, -1, 7, 1 << 62), "uint": (0, (1 << 64) - 1), "uint32": (0, (1 << 32) - 1),
             "bool": (False, True), "bytes": (b"", b"\xff\xfe", b"abc" * 50), "text": ("", 'ä"}\\', "\\\\{\n"),
-        }.get(of) or range(len(ENUMERATIONS[of]) + 1))  # fmt: skip
+        }.get(of) or range(len(ENUMERATIONS[of]) + 1))
 
     return {
         field.name: [value(field.kind) for _ in range(random.randrange(4))] if field.is_list
         else value(field.kind)
         for field in FIELDS[kind] if random.random() < 0.8 - depth / 8
-    }  # fmt: skip
+    }
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -58,7 +58,7 @@ def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
         (etcd_transactions, "_READ_MAX", 20), (etcd_transactions, "_CHECKED_MAX", 3),
         (etcd_transactions, "ROWS_MAX", 50), (etcd_transactions, "_LARGE_SINGLES_MAX", 3),
         (etcd_transactions, "_ANSWER_BYTES_MAX", 500),
-    ):  # fmt: skip
+    ):
         monkeypatch.setattr(module, name, value)
 
 

@@ -28,7 +28,7 @@ def metrics(port: int, address: str) -> dict[str, float]:
     return {
         one.name.removeprefix("quorate_etcd_"): one.value
         for one in samples if one.name.startswith("quorate_etcd_") and one.labels == {"address": address}
-    }  # fmt: skip
+    }
 
 
 def test_connections_watches_and_refusals_are_counted_for_each_address(tmp_path: Path) -> None:
@@ -37,7 +37,7 @@ def test_connections_watches_and_refusals_are_counted_for_each_address(tmp_path:
     config = quorate.ReplicaConfig(
         name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port}", admin=f"127.0.0.1:{port + 50}", groups=1,
         etcd=(address, f"{other}/billing"), clients_per_address=2,
-    )  # fmt: skip
+    )
     with quorate.blocking.Replica(config) as replica:
         replica.ready(timeout=GUARD_S)
         unused = metrics(port + 50, other)

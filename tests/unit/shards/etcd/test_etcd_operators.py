@@ -46,7 +46,7 @@ class Node:
         self.replica = quorate.blocking.Replica(quorate.ReplicaConfig(
             name="n1", data=folder / "n1", listen=f"127.0.0.1:{port}", etcd=f"127.0.0.1:{self.port}",
             groups=1, audit=self.audit, **more,
-        ))  # fmt: skip
+        ))
         self.gateway: gateway.Gateway
         self.tokens: dict[str, str] = {}
 

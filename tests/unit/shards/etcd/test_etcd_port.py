@@ -303,7 +303,7 @@ async def test_tls_offers_http2_and_shows_the_user(certs: Path, polled: bool) ->
         for name, protocols, chosen in (
             ("alice", ("h2",), "h2"), ("alice", ("h2", "http/1.1"), "h2"), ("alice", (), None),
             (None, ("h2",), "h2"),
-        ):  # fmt: skip
+        ):
             stream = trio.SSLStream(
                 await stage.connect(), context(certs, *protocols, name=name), server_hostname="127.0.0.1"
             )

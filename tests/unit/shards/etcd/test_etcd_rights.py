@@ -25,7 +25,7 @@ class Cluster:
         self.access = Access(
             True, {"alice": ("shop",), "bob": ()}, {"shop": (Grant(Right.READ, "shop", ANY_TYPE, "", True),)},
             {"t": TOKEN},
-        )  # fmt: skip
+        )
 
     def rights(self, namespace: str = "shop") -> Rights:
         return Rights(Authenticator(lambda: self.access), namespace)

@@ -66,7 +66,7 @@ class Leased(Engines):
         self._sequence += 1
         return self._log(encode_command(Command(
             SESSION, self._number, SLOT, 1, self._sequence, 0, at, 0, kind, op, (), args, body
-        )))  # fmt: skip
+        )))
 
     def _create(self, kind: int) -> PrimitiveId:
         args, body = create_arguments("", f"{kind}", kind, 0, None)
@@ -86,7 +86,7 @@ class Leased(Engines):
             command = Command(
                 SESSION, self._number, SLOT, 1, self._sequence, self._sequence - 1, at, 0, ETCD,
                 etcd_machine.Op.GRANT, (), [0, TTL_MS // 1000], b"",
-            )  # fmt: skip
+            )
             leader.routing.route(Origin(leader.node, NodePart.NONE, 0), GROUP, encode_command(command))
         self.run(10)
 
@@ -95,7 +95,7 @@ class Leased(Engines):
         applier = self.leader.groups[GROUP].applier
         asked: list[tuple[int, int, list[Any]]] = [
             (ETCD, etcd_machine.QueryOp.LEASES, [b"", 9]), (KV, kv_machine.QueryOp.LEASES, [b"", 9, False]),
-        ]  # fmt: skip
+        ]
         pages = [Query(SLOT, 1, self._spaces[kind], 0, kind, op, 0, 0, args, b"") for kind, op, args in asked]
         return sum(decode_answer(applier.query(page)).result != b"\x00" for page in pages)
 

@@ -42,7 +42,7 @@ def test_the_calls_of_a_batch_are_checked_like_others() -> None:
     batch = CommandBatch(
         bytes(16), 1, machine.slot, EPOCH, 1, 0, machine.primitive, 0, MachineMachine.TYPE, Op.CALL, (),
         [args, args], [body, body],
-    )  # fmt: skip
+    )
     table = PartitionTable(lambda primitive: 0)
     with pytest.raises(Refused, match="not all nodes have version 1 of the machine"):
         check_batch(encode_batch(batch), batch, table)

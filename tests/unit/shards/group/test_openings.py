@@ -39,7 +39,7 @@ class Stage:
         self.questions = PartitionLookups(
             placement, here, self.out,
             lambda part, number, group, record: self.asked.append(Origin(NODE, part, number)),
-        )  # fmt: skip
+        )
 
     def use(self, revision: int, type: int, partition: int = 0) -> PrimitiveId:
         """Sends a command for a primitive whose partition is not open here, which starts a lookup."""
@@ -52,7 +52,7 @@ class Stage:
     def opening(self) -> list[tuple[PrimitiveId, int]]:
         """The primitives that the group is about to open, with their types."""
         return [(record.primitive, record.type) for _, record, _ in self.driver.intake.proposals
-                if isinstance(record, Open)]  # fmt: skip
+                if isinstance(record, Open)]
 
 
 @pytest.mark.parametrize("exists", [False, True])

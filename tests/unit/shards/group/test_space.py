@@ -40,7 +40,7 @@ def test_every_command_says_what_it_does_to_free_space() -> None:
         f"{NAMES[type_]} {operation.name}"
         for type_, described in OPERATIONS.items() for operation in described.commands.values()
         if operation.space not in (Space.FREES, Space.NEEDED, Space.TAKES)
-    ]  # fmt: skip
+    ]
     assert not unsaid, "declare space= in their descriptions"
     queries = [operation for described in OPERATIONS.values() for operation in described.queries.values()]
     assert {operation.space for operation in queries} == {Space.UNSAID}
@@ -101,7 +101,7 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
         asked = Command(
             bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.TRANSACT, (), [],
             encode_parts(parts),
-        )  # fmt: skip
+        )
         check_command(encode_command(asked), asked, table)
 
     remove = Part(PRIMITIVE.revision, TYPES["map"], map_machine.Op.REMOVE, PartKind.COMMAND, [KEY], b"")
@@ -116,7 +116,7 @@ def test_each_call_of_a_transaction_is_checked_for_space_arguments_and_level() -
     for wrong, text in [
         (put._replace(args=[b"no key"]), "key is"), (remove._replace(type=Type.CATALOG), "type is 1"),
         (remove._replace(op=map_machine.Op.LOCK, args=[KEY, True]), "LOCK cannot take part: it may wait"),
-    ]:  # fmt: skip
+    ]:
         with pytest.raises(Refused, match=f"step 2 of 2: {text}"):
             transact(PartitionTable(lambda primitive: 0), put, wrong)
     with pytest.raises(Refused, match="a transaction needs level 7"):
@@ -168,7 +168,7 @@ def test_a_batch_is_refused_as_a_whole_only_if_all_its_commands_take_space() -> 
         batch = CommandBatch(
             bytes(16), 1, PRIMITIVE.slot, 1, 1, 0, PRIMITIVE, 0, TYPES["kv"], kv_machine.Op.TRANSACT, (),
             list(commands), bodies,
-        )  # fmt: skip
+        )
         check_batch(encode_batch(batch), batch, full_table())
 
     check_all(remove, remove)

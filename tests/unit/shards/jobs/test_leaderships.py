@@ -13,7 +13,7 @@ def leading(engines: Engines) -> dict[int, int]:
     return {
         group: node for node, engine in engines.up.items() for group, driver in engine.groups.items()
         if driver.leads
-    }  # fmt: skip
+    }
 
 
 def settled() -> Engines:

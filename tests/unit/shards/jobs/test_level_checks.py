@@ -45,7 +45,7 @@ def a_semaphore() -> bytes:
     args, body = create_arguments("", "later", SemaphoreMachine.TYPE, 0, None)
     return encode_command(Command(
         SESSION, 1, SLOT, 1, 1, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.CREATE, (), args, body
-    ))  # fmt: skip
+    ))
 
 
 class Follower:

@@ -323,7 +323,7 @@ def test_a_learner_votes_when_asked_since_it_may_have_been_promoted() -> None:
     last = learner.status()
     learner.step(Message(
         MessageKind.VOTE, ReplicaId(1), learner.id, Term(last.term + 1), index=last.last, log_term=last.term,
-    ))  # fmt: skip
+    ))
     assert learner.vote == 1
 
 

@@ -109,7 +109,7 @@ def test_the_names_of_a_group_are_not_listed_while_some_of_its_slots_are_frozen(
     args = ["", "", "", 100, 0]
     query = encode_query(Query(
         GROUP_SLOT, 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.LINEARIZABLE, 0, args, b""
-    ))  # fmt: skip
+    ))
     listed: list[int] = []
 
     def take(answer: Answer) -> None:
@@ -206,7 +206,7 @@ def test_a_source_leader_that_does_not_know_the_move_yet_waits(monkeypatch: pyte
     monkeypatch.setattr(
         Placement, "refresh",
         lambda self, system: refresh(self, system) if self is not placement or not lags else False,
-    )  # fmt: skip
+    )
     stage.begin_move(A, B, [slot])
     while [move["step"] for move in stage.up[old].moves.describe()] != ["activating"]:
         stage.run(1)

@@ -55,7 +55,7 @@ def _made() -> tuple[_Engine, StateHashes]:
     hashes = StateHashes(
         NodeId(1), cluster, engine.groups, b"b" * 16, {}, unused, engine.settings, engine.send, unused,
         engine.answer_status,
-    )  # fmt: skip
+    )
     return engine, hashes
 
 

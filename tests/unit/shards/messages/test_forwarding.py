@@ -42,12 +42,12 @@ class Caller:
     def command(
         self, node: NodeId, connection: int, request: int, primitive: PrimitiveId, type: int, op: int,
         args: list[Any], body: bytes = b"",
-    ) -> Answer | None:  # fmt: skip
+    ) -> Answer | None:
         """Sends the next command, and returns its answer if that comes at once."""
         self.sequence += 1
         return self._ask(node, connection, request, encode_command(Command(
             self.id, self.number, SLOT, EPOCH, self.sequence, 0, primitive, 0, type, op, (), args, body
-        )))  # fmt: skip
+        )))
 
     def create(self, node: NodeId, name: str) -> PrimitiveId:
         """Makes a lock."""
@@ -74,7 +74,7 @@ def answers(engines: Engines, node: NodeId, connection: int) -> dict[int, Answer
         request: decode_answer(answer)
         for frame in engines.to_clients.get((node, connection), []) if frame[4] == FrameKind.ANSWERS
         for request, answer in decode_answers(frame[HEADER_BYTES:])
-    }  # fmt: skip
+    }
 
 
 def test_an_answer_to_a_former_boots_request_is_dropped() -> None:

@@ -36,7 +36,7 @@ from quorate.shards.messages.wire import (
 u64 = st.integers(0, 2**64 - 1)
 FIELDS = (
     "kind", "sender", "receiver", "term", "index", "log_term", "commit", "reject", "hint", "context", "clock",
-)  # fmt: skip
+)
 
 
 def only_section(data: bytes) -> tuple[int, bytes]:
@@ -63,7 +63,7 @@ def altered(message: Message, name: str, value: Any) -> Message:
     kind=st.integers(MessageKind.PRE_VOTE, MessageKind.SNAPSHOT), sender=u64, receiver=u64, term=u64,
     index=u64, log_term=u64, commit=u64, reject=st.booleans(), hint=u64, context=u64, clock=u64,
     group=st.integers(0, 2**32 - 1),
-)  # fmt: skip
+)
 def test_every_field_of_a_message_is_decoded(group: int, **fields: int) -> None:
     kind, sender, receiver, term = (fields.pop(name) for name in ("kind", "sender", "receiver", "term"))
     message = Message(kind, ReplicaId(sender), ReplicaId(receiver), Term(term), **fields)  # type: ignore[arg-type]  # ints stand for their NewTypes
@@ -108,7 +108,7 @@ def test_messages_that_differ_in_more_than_the_receiver_are_not_alike(name: str)
     sent = an_append(b"a", b"b")
     others: dict[str, list[Any]] = {
         "entries": [an_append(b"a", b"b").entries, sent.entries[:1]], "reject": [True],
-    }  # fmt: skip
+    }
     for other in others.get(name, [99]):
         assert not are_alike(sent, altered(sent, name, other))
         assert not are_alike(altered(sent, name, other), sent)
@@ -120,7 +120,7 @@ def test_sections_for_several_followers_equal_those_for_each_alone() -> None:
     messages = [
         (2, 5, sent), (3, 5, altered(sent, "receiver", 3)), (2, 6, sent), (3, 6, altered(sent, "commit", 4)),
         (2, 6, an_append()), (3, 6, altered(an_append(), "receiver", 3)),
-    ]  # fmt: skip
+    ]
     for node, group, message in messages:
         out.raft(NodeId(node), GroupId(group), message)
     peers = out.take_peers()
@@ -163,7 +163,7 @@ def test_entries_in_another_message_than_an_append_are_refused() -> None:
     message = Message(
         MessageKind.HEARTBEAT, ReplicaId(1), ReplicaId(2), Term(3), index=Index(7),
         entries=an_append(b"a").entries,
-    )  # fmt: skip
+    )
     with pytest.raises(ProtocolError, match="entries in"):
         decode_raft(only_section(encode_raft(GroupId(1), message))[1])
 
@@ -195,7 +195,7 @@ def test_a_section_that_exceeds_its_frame_is_refused_after_the_earlier_ones() ->
 def test_garbage_raises_nothing_but_protocol_errors(data: bytes) -> None:
     decoders: list[Callable[[bytes], object]] = [
         decode_raft, decode_forward_section, decode_answer_section, lambda payload: list(sections(payload)),
-    ]  # fmt: skip
+    ]
     for decode in decoders:
         try:
             decode(data)
@@ -233,7 +233,7 @@ def test_heartbeats_of_many_groups_in_one_section_keep_each_its_own_term_and_com
             ),
         )
         for group in range(200)
-    ]  # fmt: skip
+    ]
     found = list(decode_beats(b"".join(encode_beat(group, message) for group, message in sent)))
     assert [group for group, _ in found] == list(range(200))
     for (_, before), (_, after) in zip(sent, found, strict=True):

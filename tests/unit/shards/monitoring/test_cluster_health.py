@@ -25,11 +25,11 @@ def answer(*groups: tuple[int, str, int | None]) -> dict[str, Any]:
             "group": group, "role": role, "leader": leader, "term": 1, "commit": 1, "applied": 1,
             "sessions": 0, "slots": 0,
         } for group, role, leader in groups
-    ]  # fmt: skip
+    ]
     return {
         "status": {"cluster": "c", "map_version": 1, "groups": rows}, "waiting": [],
         "journal": {"seconds": [], "events": [], "slow": []},
-    }  # fmt: skip
+    }
 
 
 def overview(answers: Mapping[int, Any], replicas: Mapping[int, Sequence[int]]) -> Overview:
@@ -77,7 +77,7 @@ def test_after_an_upgrade_of_all_nodes_the_last_step_is_named() -> None:
     cluster = {
         "nodes": [], "moves": [], "paused": False, "balancing": False, "slots_left": 0, "changing_groups": 0,
         "replicas": 0,
-    }  # fmt: skip
+    }
     for levels, level, is_named in (((5, 5), 4, True), ((5, 5), 5, False), ((5, 4), 4, False)):
         nodes = [{**node, "level": known} for node, known in zip(NODES, levels, strict=False)]
         found = Overview("n1")
@@ -106,7 +106,7 @@ def test_status_says_why_it_fails_if_only_the_node_that_answers_knows_no_leader(
 NODE: dict[str, Any] = {
     "name": "n1", "up": True, "state": "active", "problems": [], "alarms": [], "disk": None, "connections": 1,
     "connections_max": 100,
-}  # fmt: skip
+}
 
 
 def shown(reasons_: Sequence[Reason]) -> list[tuple[str, str]]:
@@ -127,7 +127,7 @@ def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
     nodes = [
         NODE, {**NODE, "name": "n2", "unreachable": {"n3": "cannot reach n3: no answer"}},
         {**NODE, "name": "n3", "unreachable": {"n2": "no answer"}},
-    ]  # fmt: skip
+    ]
     text = "n2 and n3 have no connection, though both are up. Cannot reach n3: no answer."
     assert shown(reasons("n1", nodes, [], [], None, 0)) == [("warning", text)]
 
@@ -172,7 +172,7 @@ def test_a_cluster_with_a_lost_node_is_not_healthy_until_another_takes_its_place
     cluster: dict[str, Any] = {
         "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
         "replicas": 3, "nodes": members,
-    }  # fmt: skip
+    }
     [(weight, text)] = shown(reasons("n1", [NODE], [], [], cluster, 0))
     assert (weight, text.split(".")[0]) == ("warning", "n2 is lost, and no node has taken its place")
     joined: list[dict[str, Any]] = [*members, {"name": "n4", "state": "active", "replicas": 0}]
@@ -185,7 +185,7 @@ def test_a_recovered_cluster_of_one_node_asks_for_others() -> None:
     cluster: dict[str, Any] = {
         "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
         "replicas": 3,
-    }  # fmt: skip
+    }
     cluster["nodes"] = [{"name": "n1", "state": "active", "replicas": 16, "connected": True}]
     for left, expected in ((2, [("warning", "Each group has only 1 of 3 copies")]), (0, [])):
         found = shown(reasons("n1", [NODE], [], [], {**cluster, "nodes_left": left}, 0))
@@ -196,7 +196,7 @@ def slow_call(second: int, node: str, **parts: float) -> dict[str, Any]:
     return {
         "at": second + 0.5, "node": node, "calls": 4, "operation": "map put", "group": 1,
         "total_ms": sum(parts.values()), **parts,
-    }  # fmt: skip
+    }
 
 
 def test_a_node_that_answers_slowly_is_named_with_the_cause() -> None:

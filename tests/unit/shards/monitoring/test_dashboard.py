@@ -91,7 +91,7 @@ async def test_questions_tell_of_primitives_and_sessions(tmp_path: Path) -> None
             held = (await page.answer(f"/api/session?id={client.session.id[:12]}"))["held"]
             assert {(one["type"], *one["name"]) for one in held} == {
                 ("semaphore", "", "slots"), ("map", "", "users"),
-            }  # fmt: skip
+            }
             assert sum(length for length, _ in await page.answer("/api/slots")) == 16384
             assert (await page.answer("/api/group?group=1"))["leader"] == 1
 
@@ -105,7 +105,7 @@ async def test_changes_need_the_own_page_and_valid_arguments(tmp_path: Path) -> 
         refused = [
             {"origin": "http://evil.example"}, {"origin": ""}, {"sec-fetch-site": "cross-site"},
             {"x-forwarded-for": "10.0.0.9"}, {"origin": "http://127.0.0.1:1"}, {"origin": "null"},
-        ]  # fmt: skip
+        ]
         for headers in refused:
             status, _, text = await page.ask("/api/move-leader", wanted, headers)
             assert (status, "error" in json.loads(text)) == (403, True), headers
@@ -114,7 +114,7 @@ async def test_changes_need_the_own_page_and_valid_arguments(tmp_path: Path) -> 
         for what, arguments in (
             ("move-leader", {"group": "1", "node": 1}), ("move-leader", {}), ("move-leader", []),
             ("move-slots", {"first": 5, "last": 4, "group": 1}), ("end-session", {"id": "xyz"}),
-        ):  # fmt: skip
+        ):
             status, _, text = await page.ask(f"/api/{what}", arguments)
             assert (status, bool(json.loads(text)["error"])) == (400, True), (what, arguments)
         assert (await page.ask("/api/dance", {}))[0] == 404
@@ -138,7 +138,7 @@ async def test_with_access_control_pages_need_a_token_and_changes_an_administrat
         change = {"group": 1, "node": 1}
         for user, read, changed in (
             ("", 401, 401), ("eve", 401, 403), ("bob", 200, 403), ("alice", 200, 200),
-        ):  # fmt: skip
+        ):
             shown = {"authorization": f"Bearer {tokens[user]}"} if user else {}
             for question in ("slots", "sessions", "primitives"):
                 assert (await page.ask(f"/api/{question}", None, shown))[0] == read, user
@@ -176,7 +176,7 @@ def test_sessions_that_wait_for_each_other_are_found() -> None:
     assert circles([claims("b", "a", "x"), claims("c", "b"), claims("a", "c")]) == [["a", "b", "c"]]
     assert circles([claims("b", "a"), claims("a", "b"), claims("d", "c"), claims("c", "d")]) == [
         ["a", "b"], ["c", "d"],
-    ]  # fmt: skip
+    ]
     long = [claims(f"{at + 1:05}", f"{at:05}") for at in range(5000)]
     assert circles(long) == []
     assert len(circles([*long, claims("00000", "05000")])[0]) == 5001
@@ -188,7 +188,7 @@ def test_only_claims_that_last_can_be_a_deadlock() -> None:
         return {
             "type": type, "slot": slot, "id": [slot, 1], "partition": 0,
             "claims": [{**claim, "number": number} for claim in found],
-        }  # fmt: skip
+        }
 
     lasting = Lasting()
     stuck = [lock(1, "a", "b"), lock(2, "b", "a")]
@@ -208,7 +208,7 @@ def test_the_load_of_nodes_is_added_up_second_by_second() -> None:
     load.add(1000.0, [[1, 1000, calls, 0]])
     assert load.shown(1004.0) == {
         998: [50, 0.75, 0.99, 0], 999: [200, 0.75, 0.99, 5], 1000: [50, 0.75, 0.99, 5],
-    }  # fmt: skip
+    }
     assert quantile([0] * 15, 0.5) is None
 
 
@@ -229,11 +229,11 @@ def test_a_full_disk_is_an_event_and_a_reason() -> None:
     assert [(one["weight"], one["text"]) for one in feed.shown.values()][1:] == [
         ("warning", "takes no new data: its disk is full"),
         ("good", "takes new data again: its disk has space"),
-    ]  # fmt: skip
+    ]
     node = {
         "name": "n1", "up": True, "state": "active", "problems": [["disk", "it is full"]], "alarms": [],
         "connections": 1, "connections_max": 100, "disk": {"free_bytes": 1, "size_bytes": 100},
-    }  # fmt: skip
+    }
     assert [reason.text for reason in reasons("n1", [node], [], [], None, 0)] == ["The disk of n1 is full."]
 
 
@@ -241,7 +241,7 @@ def test_health_names_the_worst_first() -> None:
     node = {
         "name": "n1", "up": True, "state": "active", "problems": [], "alarms": [], "connections": 1,
         "connections_max": 100, "disk": {"free_bytes": 5, "size_bytes": 100},
-    }  # fmt: skip
+    }
     groups = [{"group": 3, "leader": None, "behind": 0}, {"group": 4, "leader": "n1", "behind": 0}]
     found = reasons("n1", [node, {**node, "name": "n2", "up": False, "disk": None}], groups, [3], None, 0)
     assert [reason.weight for reason in found] == ["bad", "warning", "warning"]

@@ -53,7 +53,7 @@ async def test_a_node_tells_what_the_manual_says_and_nothing_of_its_users(tmp_pa
     config = quorate.ReplicaConfig(
         name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port}", admin=f"127.0.0.1:{port + 50}", groups=2,
         slow_ms=1,
-    )  # fmt: skip
+    )
     with trio.fail_after(60), capture_logs() as logged:
         async with quorate.Replica(config) as replica, replica.client() as client:
             await replica.ready()
@@ -108,7 +108,7 @@ async def test_health_checks_need_no_certificate_where_everything_else_does(tmp_
         name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port}", health=f"127.0.0.1:{port + 50}",
         groups=1,
         tls=quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key"),
-    )  # fmt: skip
+    )
     with trio.fail_after(60):
         async with quorate.Replica(config) as replica:
             await replica.ready()

@@ -121,7 +121,7 @@ def test_a_program_that_forgets_to_close_releases_its_locks(tmp_path: Path) -> N
     done = subprocess.run(
         [sys.executable, "-W", "error", "-c", FORGETFUL, str(tmp_path)], capture_output=True, text=True,
         timeout=WAIT_S, env=environment(), check=False,
-    )  # fmt: skip
+    )
     assert (done.returncode, done.stdout, done.stderr) == (0, "True\n", "")
     with quorate.blocking.embedded(tmp_path) as client:
         assert client.lock("held").try_acquire() is not None

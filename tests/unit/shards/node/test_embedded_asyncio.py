@@ -243,7 +243,7 @@ def test_ctrl_c_releases_what_the_block_holds(tmp_path: Path) -> None:
     program = subprocess.Popen(
         [sys.executable, "-W", "error", "-c", INTERRUPTED, str(tmp_path)], text=True,
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment(),
-    )  # fmt: skip
+    )
     assert program.stdout is not None
     assert program.stdout.readline() == "holds\n"
     program.send_signal(signal.SIGINT)

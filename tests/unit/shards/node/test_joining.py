@@ -28,11 +28,11 @@ class Place:
         self.founder = quorate.ReplicaConfig(
             name="n2", data=tmp_path / "n2", listen=f"127.0.0.1:{port}", peer=f"127.0.0.1:{port + 100}",
             groups=2,
-        )  # fmt: skip
+        )
         self.joiner = quorate.ReplicaConfig(
             name="n1", data=tmp_path / "n1", listen=f"127.0.0.1:{port + 1}", peer=f"127.0.0.1:{port + 101}",
             join=f"127.0.0.1:{port + 102},127.0.0.1:{port + 100}", labels={"zone": "a"},
-        )  # fmt: skip
+        )
         self.other_peer = f"127.0.0.1:{port + 103}"
 
 

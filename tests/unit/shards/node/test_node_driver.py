@@ -91,7 +91,7 @@ class Rig:
         self.driver = Driver(
             self.engine, self.engine, self.waker, FakePeers(self.said), FakeClients(self.said), names,
             self._ready,
-        )  # fmt: skip
+        )
 
     def _ready(self) -> None:
         self.readies += 1
@@ -111,12 +111,12 @@ async def test_every_effect_is_carried_out(autojump_clock: trio.testing.MockCloc
     rig.engine.effects.append(Effects(
         peers={NodeId(2): [(1, b"x")]}, clients={7: [b"f", b"g"]}, close=[7],
         bad_peers=[(NodeId(1), "garbage")], sync_round=5,
-    ))  # fmt: skip
+    ))
     async with rig.running():
         assert rig.said.all == [
             ("peer", "b", (1, b"x")), ("sync", 5), ("client", 7, b"f", b"g"), ("finish", 7),
             ("drop", "a", "garbage"),
-        ]  # fmt: skip
+        ]
 
 
 async def test_messages_and_syncs_do_not_wait_for_the_end_of_the_round(
@@ -129,7 +129,7 @@ async def test_messages_and_syncs_do_not_wait_for_the_end_of_the_round(
     async with rig.running():
         assert rig.said.all == [
             ("peer", "b", (1, b"x")), ("sync", 5), ("applied",), ("sync", 6), ("client", 7, b"f"),
-        ]  # fmt: skip
+        ]
 
 
 async def test_repeated_wake_ups_cause_one_round(autojump_clock: trio.testing.MockClock) -> None:

@@ -39,7 +39,7 @@ async def a_config(tmp_path: Path, *, groups: int = 2) -> NodeConfig:
     return NodeConfig(
         name="n1", data=tmp_path / "n1", listen=client, peer=peer, advertise=client, cluster={"n1": peer},
         groups=groups, replicas=1, engine=EngineSettings(tick_ms=5),
-    )  # fmt: skip
+    )
 
 
 @asynccontextmanager
@@ -99,7 +99,7 @@ async def test_a_single_node_is_the_same_cluster_after_a_restart(tmp_path: Path)
         again = await the_map(config)
         assert (again.cluster_id, again.salt, again.version) == (
             founded.cluster_id, founded.salt, founded.version,
-        )  # fmt: skip
+        )
 
 
 async def test_each_start_has_a_boot_id_of_its_own(tmp_path: Path) -> None:

@@ -123,14 +123,14 @@ async def _serving(
     capabilities: Capabilities = CAPABILITIES, per_address_max: int | None = None,
     per_user_max: int | None = None, audit: Audit | None = None, unread_s: float = 2 * GUARD_S,
     authenticator: Authenticator | None = None,
-) -> AsyncIterator[Rig]:  # fmt: skip
+) -> AsyncIterator[Rig]:
     engine = FakeEngine()
     server = ClientServer(
         engine, node=NodeId(2), boot_id=BOOT_ID, clients_max=clients_max, wake=engine.wake,
         handshake_s=handshake_s, capabilities=capabilities, per_address_max=per_address_max,
         audit=audit or NoAudit(), unread_s=unread_s, poller=poller,
         authenticator=authenticator, per_user_max=per_user_max,
-    )  # fmt: skip
+    )
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
     scope = trio.CancelScope()
     rig = Rig(server, engine, listener.socket.getsockname()[1], scope.cancel)
@@ -222,7 +222,7 @@ async def test_a_client_without_a_version_range_gets_its_own_version_and_no_rang
             "the client speaks protocol version 5, the node versions 3 to 4: upgrade the node",
         ),
     ],
-)  # fmt: skip
+)
 async def test_a_client_without_a_common_version_gets_both_ranges_and_what_to_upgrade(
     serving: Serving, hello: bytes, text: str
 ) -> None:

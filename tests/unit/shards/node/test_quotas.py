@@ -60,7 +60,7 @@ async def accepted(call: Callable[[], Awaitable[Any]]) -> Any:
 async def test_a_namespace_at_its_quota_takes_no_new_keys_until_some_are_removed(tmp_path: Path) -> None:
     async with (
         one_node(tmp_path) as replica, replica.client(namespace="shop") as shop, replica.client() as others
-    ):  # fmt: skip
+    ):
         carts = shop.map("carts")
         await shop.counter("visits").increment()
         await others.admin("quota-set", "shop", 10)
@@ -88,7 +88,7 @@ async def test_locks_and_elections_need_no_quota(tmp_path: Path) -> None:
             async with (
                 shop.lock(f"lock {name}"), shop.read_write_lock(f"prices {name}").write(),
                 shop.election(f"election {name}").campaign(),
-            ):  # fmt: skip
+            ):
                 pass
 
         await use("before")
@@ -105,7 +105,7 @@ async def test_locks_and_elections_need_no_quota(tmp_path: Path) -> None:
 async def test_a_namespace_at_its_quota_of_bytes_takes_nothing_new(tmp_path: Path) -> None:
     async with (
         one_node(tmp_path) as replica, replica.client(namespace="shop") as shop, replica.client() as others
-    ):  # fmt: skip
+    ):
         carts, space = shop.map("carts"), shop.kv("orders")
         await space.put("first", "x" * 5000)
         await others.admin("limits-set", "shop", "bytes", 100_000)
@@ -300,7 +300,7 @@ async def test_metrics_tell_how_near_quotas_are_and_name_no_namespace(tmp_path: 
     port = free_port(1)
     async with (
         one_node(tmp_path, admin=f"127.0.0.1:{port}") as replica, replica.client(namespace="shop") as shop
-    ):  # fmt: skip
+    ):
         for number in range(15):
             await shop.map("carts").put(number, 1)
         await shop.admin("quota-set", "shop", 20)

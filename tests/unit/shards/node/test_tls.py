@@ -52,7 +52,7 @@ def configured(certs: Path, data: Path, *, plaintext: bool = False) -> quorate.R
     return quorate.ReplicaConfig(
         name="n1", data=data, listen=f"0.0.0.0:{port}", peer=f"127.0.0.1:{port + 100}",
         advertise=f"127.0.0.1:{port}", groups=1, tls=files(certs, "n1"), allow_plaintext=plaintext,
-    )  # fmt: skip
+    )
 
 
 @pytest.fixture(scope="module")

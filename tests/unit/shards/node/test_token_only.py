@@ -63,7 +63,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         name="n1", data=tmp_path_factory.mktemp("data"), listen=made.address, groups=1,
         peer=f"127.0.0.1:{made.port + 100}", allow_token_only=True,
         tls=quorate.Tls(folder / "ca.crt", folder / "n1.crt", folder / "n1.key"),
-    )  # fmt: skip
+    )
     with quorate.blocking.Replica(config) as replica:
         replica.ready(timeout=GUARD_S)
         yield made

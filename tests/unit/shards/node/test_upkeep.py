@@ -79,7 +79,7 @@ def of_another_ca(folder: Path) -> None:
 async def test_a_certificate_that_works_is_not_replaced_by_one_that_does_not(
     tmp_path: Path, spoil: Callable[[Path], None], reason: str, autojump_clock: trio.testing.MockClock,
     capsys: pytest.CaptureFixture[str],
-) -> None:  # fmt: skip
+) -> None:
     create_ca(tmp_path, 100)
     create_node(tmp_path, "n1", (), 50)
     files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")

@@ -29,7 +29,7 @@ from tests.helpers.waiting import GUARD_S
 QUICK = MuxTiming(
     connect_s=GUARD_S, handshake_s=2 * GUARD_S, pause_s_min=0.005, pause_s_max=0.05, probe_s=0.05,
     beat_s=0.05, silent_beats_max=20,
-)  # fmt: skip
+)
 A_MAP = ShardMap(3, b"c" * 16, b"salt", {}, {}, [0] * SLOTS, [1] * SLOTS)
 
 
@@ -119,7 +119,7 @@ class Node:
             store_id=self.record.store_id, boot_id=f"{self.name}{self.boots}".encode().ljust(16),
             node_ids={name: NodeId(at) for at, name in enumerate(sorted(self.cluster), 1)},
             clock=SystemClock(), wake=engine.wake,
-        )  # fmt: skip
+        )
         self.peers, self.mux = peers, Mux(self.name, self.cluster, peers, random.Random(1), QUICK)
         peers.connections = self.mux
         listeners = await trio.open_tcp_listeners(self.cluster[self.name][1], host="127.0.0.1")

@@ -204,7 +204,7 @@ def test_a_program_with_structlog_gets_the_reasons_as_a_field() -> None:
         log_outage(Outage({}, 3, False))
     assert logged[0] == {
         "event": "no node can be reached", "log_level": "warning", "failures": {"a:1": "connection refused"},
-    }  # fmt: skip
+    }
     assert logged[1]["log_level"] == "info"
 
 
@@ -281,7 +281,7 @@ async def test_a_nodes_log_names_each_peer_that_is_missing_once(closed_port: int
     """Includes peers that the node does not dial itself, and one with an invalid host name."""
     cluster: dict[str, Address] = {
         "n1": ("127.0.0.1", closed_port), "n2": ("127.0.0.1", 1), "n3": ("db..test", 7500),
-    }  # fmt: skip
+    }
     owner = Owner("n2", cluster, bytes(16))
     mux = Mux("n2", cluster, owner, random.Random(1), MuxTiming(pause_s_max=0.05, missing_s=0.1))
     with structlog.testing.capture_logs() as logged:
@@ -412,7 +412,7 @@ async def test_a_command_waits_for_a_cluster_that_is_yet_to_start(closed_port: i
             [*COMMAND, "counter", "add", "c", "--wait", "60s", "--timeout", "60s",
              "--url", f"quorate://127.0.0.1:{closed_port}"],
             stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment(),
-        )  # fmt: skip
+        )
         assert command.stdout is not None
         assert command.stderr is not None
         async with command.stdout, command.stderr:

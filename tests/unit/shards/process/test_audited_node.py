@@ -47,7 +47,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     config = quorate.ReplicaConfig(
         name="n1", data=certs / "data", listen=f"127.0.0.1:{port}", groups=1, audit=log, clients_per_user=3,
         tls=quorate.Tls(certs / "ca.crt", certs / "n1.crt", certs / "n1.key"),
-    )  # fmt: skip
+    )
     with quorate.blocking.Replica(config) as replica:
         replica.ready(timeout=GUARD_S)
         yield Node(f"127.0.0.1:{port}", certs, log)
@@ -65,7 +65,7 @@ def test_the_log_tells_who_changed_what_and_with_which_outcome(
     assert logged == [
         ("pause", "paused: True", "done"), ("pause", "paused: False", "done"),
         ("member-remove", "n1, cancelled: False", "refused"),
-    ]  # fmt: skip
+    ]
     last = node.lines()[-1]
     assert (last["node"], last["address"], last["user"]) == ("n1", "127.0.0.1", "alice")
     assert "the only node that keeps data" in last["reason"]

@@ -57,7 +57,7 @@ def chosen(tmp_path: Path, *folders: Path, arguments: tuple[str, ...] = ()) -> s
         [make, "--dry-run", f"VENV={tmp_path}/venv", "SOURCES=", *arguments, f"{tmp_path}/venv/bin/python"],
         env={"PATH": os.pathsep.join(map(str, folders))}, cwd=ROOT, check=True,
         capture_output=True, text=True,
-    )  # fmt: skip
+    )
     return done.stdout.splitlines()[-1].partition(" -m venv")[0]
 
 

@@ -111,7 +111,7 @@ def test_the_file_of_the_authorities_may_have_any_form(certs: Path, tmp_path: Pa
     for content in (
         text.rstrip().encode() + other.encode(), text.encode("utf-8-sig"), text.encode("utf-16"),
         text.replace("\n", "\r\n").encode("utf-16"), "Zoë's CA\n".encode("latin-1") + text.encode(),
-    ):  # fmt: skip
+    ):
         (tmp_path / "ca.crt").write_bytes(content)
         credentials = Credentials(quorate.Tls(tmp_path / "ca.crt", certs / "n1.crt", certs / "n1.key"))
         assert credentials.accepting.cert_store_stats()["x509_ca"] == 1

@@ -72,7 +72,7 @@ def test_a_client_whose_files_have_a_new_certificate_outlives_the_old_one(certs:
         with (
             connect(tls=files(certs, "bob")) as bob, connect(tls=files(certs, "alice")) as alice,
             bob.map("m").watch() as events, bob.lock("l") as held,
-        ):  # fmt: skip
+        ):
             for kind in ("crt", "key"):
                 (certs / f"old.{kind}").write_bytes((certs / f"bob.{kind}").read_bytes())
             create_client(certs, "bob", 1, force=True)

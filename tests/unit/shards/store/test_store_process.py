@@ -108,7 +108,7 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> str:
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM, str(tmp_path_factory.mktemp("program")), *addresses],
         stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=60, check=False,
-    )  # fmt: skip
+    )
     return done.stdout
 
 
@@ -221,7 +221,7 @@ def test_a_forked_child_uses_a_store_unless_its_parent_had_one_open(tmp_path: Pa
     done = subprocess.run(
         [sys.executable, "-c", FORKED, str(tmp_path)],
         stdout=subprocess.PIPE, text=True, timeout=200, check=True,
-    )  # fmt: skip
+    )
     first, refused, last = done.stdout.splitlines()
     assert first == last == "closed"
     assert "forked from one that had opened a store" in refused
@@ -237,7 +237,7 @@ def test_an_error_about_a_locked_directory_names_a_running_process(tmp_path: Pat
         child = subprocess.Popen(
             [sys.executable, "-c", holder], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             pass_fds=[lock.fileno()],
-        )  # fmt: skip
+        )
     with child:
         assert child.stdout is not None
         child.stdout.readline()

@@ -81,7 +81,7 @@ class Cluster:
             assert {*(self.known.placements.items() ^ state.placements.items())} <= {
                 (group, placed) for known in (self.known, state) for group, placed in known.placements.items()
                 if group in changed
-            }  # fmt: skip
+            }
         self.known = state
         return state
 

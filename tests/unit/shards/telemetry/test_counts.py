@@ -48,7 +48,7 @@ def test_calls_that_leave_together_are_timed_by_one_look_at_the_clock() -> None:
     counts.round_us = 1_000_000
     counts.applied(GROUP, entry(Fire(1), PUT, PUT, Register(bytes(16), 1, 1000), arrived_us=999_000), [
         DONE, DONE, None, DONE,
-    ])  # fmt: skip
+    ])
     counts.applied(GROUP, entry(PUT, arrived_us=0), [MISSED])
     counts.answered(GROUP, Origin(NodeId(1), 0, 9), GET, DONE, 1_000_000)
     clock.us = 1_000_400

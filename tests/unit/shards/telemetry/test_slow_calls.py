@@ -32,7 +32,7 @@ def test_a_command_is_noted_with_where_its_time_went() -> None:
     expected = {
         "operation": "map put", "group": 3, "calls": 2, "total_ms": 599.0, "queue_ms": 2.0, "sync_ms": 10.0,
         "replication_ms": 87.0, "apply_ms": 500.0,
-    }  # fmt: skip
+    }
     assert list(slow.take(600_000)) == [expected]
     slow.add_entry(GROUP, entry(PUT, synced_us=200_000), 600_000)  # The followers' disks were faster.
     (line,) = slow.take(600_000)
@@ -46,7 +46,7 @@ def test_each_command_of_a_batch_counts() -> None:
     batch = CommandBatch(
         bytes(16), 1, SlotId(5), 1, 1, 0, PRIMITIVE, 0, MapMachine.TYPE, Op.PUT, (), [[b"key"]] * 4,
         [b"value"] * 4,
-    )  # fmt: skip
+    )
     slow = SlowCalls(500)
     slow.add_entry(GROUP, entry(PUT, batch), 600_000)
     (line,) = slow.take(600_000)

@@ -97,7 +97,7 @@ def node(
             [sys.executable, "-m", "quorate", "serve", "--name", "n1", "--data", tmp_path / "n1",
              "--listen", f"127.0.0.1:{port}", "--tracing", "--slow-ms", "1"],
             stdout=subprocess.PIPE, stderr=errors, env={**_environment(), **environment}, text=True,
-        )  # fmt: skip
+        )
         try:
             assert process.stdout is not None
             assert process.stdout.readline() == f"ready: 127.0.0.1:{port}\n", log.read_text()
@@ -174,7 +174,7 @@ def wait_for(received: list[ExportTraceServiceRequest], trace_id: int, calls: in
             span for request in list(received) for part in request.resource_spans
             for scope in part.scope_spans for span in scope.spans
             if span.trace_id == trace_id.to_bytes(16, "big")
-        ]  # fmt: skip
+        ]
         if sum(span.name == "answer" for span in found) >= calls:
             return {span.name: span for span in reversed(found)}
         assert time.monotonic() < deadline, f"the collector got {[span.name for span in found]}"
@@ -211,7 +211,7 @@ def test_nodes_inside_a_program_trace_its_calls_to_the_disk(
     for run in (
         lambda: asyncio.run(embedded("e1")), lambda: trio.run(embedded, "e2"), blocking_embedded,
         lambda: asyncio.run(replica("r1")), lambda: trio.run(replica, "r2"), blocking_replica,
-    ):  # fmt: skip
+    ):
         spans.clear()
         run()
         found = spans.get_finished_spans()
@@ -230,7 +230,7 @@ def test_a_command_belongs_to_the_trace_that_its_environment_names(
     environment = {
         **_environment(), "QUORATE_URL": node[0], "OTEL_EXPORTER_OTLP_ENDPOINT": collector[0],
         "QUORATE_TRACING": "0", "TRACEPARENT": f"00-{trace_id}-{parent}-01",
-    }  # fmt: skip
+    }
     command = [sys.executable, "-m", "quorate"]
     subprocess.run([*command, "map", "put", "m", "k", "1"], env=environment, check=True, timeout=60)
     subprocess.run([*command, "lock", "run", "l", "--", "true"], env=environment, check=True, timeout=60)
@@ -239,12 +239,12 @@ def test_a_command_belongs_to_the_trace_that_its_environment_names(
     sent = [
         span.parent_span_id.hex() for request in collector[1] for part in request.resource_spans
         for scope in part.scope_spans for span in scope.spans if span.name in ("map put", "lock acquire")
-    ]  # fmt: skip
+    ]
     assert sent.count(parent) == 2
     done = subprocess.run(
         [*command, "map", "get", "m", "k"], env={**environment, "QUORATE_TRACING": "all"}, check=False,
         capture_output=True, text=True, timeout=60,
-    )  # fmt: skip
+    )
     assert done.returncode == 2
     assert "QUORATE_TRACING=all: expected the share of calls to trace, from 0 to 1" in done.stderr
 
@@ -331,10 +331,10 @@ def test_a_share_that_is_none_is_refused(share: Any) -> None:
 @pytest.mark.cluster
 def test_a_node_says_which_setting_of_the_environment_it_cannot_follow(tmp_path: Path) -> None:
     command = [sys.executable, "-m", "quorate", "serve", "--name", "n1", "--data", str(tmp_path / "n1"),
-               "--listen", f"127.0.0.1:{free_port()}", "--tracing"]  # fmt: skip
+               "--listen", f"127.0.0.1:{free_port()}", "--tracing"]
     done = subprocess.run(
         command, capture_output=True, text=True, env={**_environment(), "OTEL_TRACES_EXPORTER": "jaeger"},
         check=False, timeout=60,
-    )  # fmt: skip
+    )
     assert done.returncode == 1
     assert "OTEL_TRACES_EXPORTER=jaeger: Quorate itself exports only to otlp, or to none" in done.stderr

@@ -100,7 +100,7 @@ def test_replaced_values_are_sent_on_request() -> None:
     for client in clients:
         assert [(event.kind, event.value, event.previous) for event in client.events[1]] == [
             (EventKind.PUT, b"two", b"one"), (EventKind.PUT, b"x", None), (EventKind.REMOVED, b"", b"two"),
-        ]  # fmt: skip
+        ]
     assert [event.previous for event in clients[0].events[2]] == [None, None, None]
 
 
