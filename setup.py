@@ -28,6 +28,7 @@ INTERPRETED = {
     "quorate/primitives/callers.py": "it reads the stack, where compiled functions have no frames",
     "quorate/primitives/cancelling.py": "it handles private objects of event loops, and runs rarely",
     "quorate/primitives/compiling.py": "only interpreted code uses it",
+    "quorate/primitives/durations.py": "it words its own errors for values of other types",
     "quorate/primitives/machine_checks.py": "a node runs it once",
     "quorate/primitives/machine_loading.py": "a node runs it once",
     "quorate/primitives/machine_rewriting.py": "its class derives from an interpreted one",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.limits import ENCODED_KEY_BYTES_MAX, VALUE_BYTES_MAX
+from quorate.primitives.limits import ENCODED_KEY_BYTES_MAX, PAGE_ROWS_MAX, VALUE_BYTES_MAX
 from quorate.primitives.machine import Result
 
 CONDITION: Final[Result] = (Code.CONDITION, b"")
@@ -34,6 +34,12 @@ def within(number: Any, least: int, most: int) -> bool:
 def is_key(key: Any) -> bool:
     """Returns whether ``key`` can be an encoded key; see ``codec.encode_key``."""
     return type(key) is bytes and 0 < len(key) <= ENCODED_KEY_BYTES_MAX
+
+
+def asks_page(args: list[Any]) -> bool:
+    """Returns whether these can be the arguments ``[after, rows, values]`` of a query for a page. The state
+    machine checks ``after`` itself."""
+    return len(args) == 3 and within(args[1], 1, PAGE_ROWS_MAX) and type(args[2]) is bool
 
 
 def cut(body: bytes, lengths: list[Any], values_max: int) -> list[bytes] | Result:

@@ -18,6 +18,9 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.arguments import BAD_ARGS, CONDITION, bad_op, within
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.gate import GATE_TABLES, PASSED, Gate
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import INT_MAX
 from quorate.primitives.machine import OK, Context, Machine, Result, View
 from quorate.primitives.operations import TOKEN, Operation, Operations, Space
@@ -196,7 +199,7 @@ class BarrierMachine(Machine):
             Op.QUIT: Operation("QUIT", TOKEN, space=Space.FREES),
         },
         {QueryOp.STATE: Operation("STATE")},
-        has_capacity=True, level=3,
+        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

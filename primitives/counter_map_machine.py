@@ -13,10 +13,22 @@ from itertools import islice
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives import entries
-from quorate.primitives.arguments import BAD_ARGS, BAD_KEY, CONDITION, TOO_LARGE, bad_op, is_key, within
+from quorate.primitives.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    is_key,
+    within,
+)
 from quorate.primitives.entries import ENTRIES, meta_of, place, value_of
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.integers import decode_integer, encode_integer
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import (
     ENCODED_KEY_BYTES_MAX,
     INT_MAX,
@@ -39,7 +51,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page, encode_series
+from quorate.primitives.pages import encode_page, encode_series
 from quorate.primitives.records import U32, U64
 
 MANY_MAX: Final = 150
@@ -278,7 +290,7 @@ class CounterMapMachine(Machine):
             ),
         },
         partitioned=True,
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
 

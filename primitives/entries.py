@@ -28,9 +28,9 @@ from itertools import islice
 from typing import Final
 
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.events import EventKind
 from quorate.primitives.machine import Context, View
 from quorate.primitives.records import U64
-from quorate.primitives.watch import EventKind
 
 META: Final = 0
 ENTRIES: Final = 1

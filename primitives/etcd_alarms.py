@@ -10,8 +10,8 @@ from quorate.primitives import etcd_revisions
 from quorate.primitives.arguments import BAD_ARGS, within
 from quorate.primitives.errors import Code
 from quorate.primitives.etcd_steps import Refused
-from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.kv_versions import META
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.limits import INT_MAX, INT_MIN
 from quorate.primitives.machine import Context, Result, View
 from quorate.primitives.operations import Boolean, Number, Operation, Space

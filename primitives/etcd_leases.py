@@ -15,14 +15,14 @@ from typing import Final
 
 from quorate.primitives import etcd_revisions
 from quorate.primitives.etcd_steps import END, HEAD, REMOVED_PART
-from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.events import EventKind
 from quorate.primitives.kv_leases import revoked
 from quorate.primitives.kv_versions import ATTACHED, claim, delete, find
 from quorate.primitives.lease_grace import graced_deadline_ms
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.limits import PAGE_BYTES_MAX, ROWS_A_COMMAND_MAX
 from quorate.primitives.machine import Context, View
 from quorate.primitives.pages import encode_page
-from quorate.primitives.watch import EventKind
 
 LEASES: Final = 6
 """By id, 8 bytes: ``_LEASE``, and a byte for each grace since the last renewal."""

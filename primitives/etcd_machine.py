@@ -31,7 +31,10 @@ from quorate.primitives.etcd_steps import (
 )
 from quorate.primitives.etcd_steps import Refusal as Refusal
 from quorate.primitives.etcd_verdicts import Verdicts
-from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.levels import (
+    LEVEL_OF_ETCD,
+    LEVEL_OF_LARGE_KEY_SPACES,
+)
 from quorate.primitives.limits import (
     INT_MAX,
     INT_MIN,
@@ -314,7 +317,7 @@ class EtcdMachine(Machine):
                 level=LEVEL_OF_LARGE_KEY_SPACES,
             ),
         },
-        level=6,
+        level=LEVEL_OF_ETCD,
     )
 
     def remains(self, view: View) -> bytes:

@@ -21,8 +21,8 @@ from typing import Final, NamedTuple
 
 from quorate.primitives import kv_versions
 from quorate.primitives.etcd_steps import Refusal, Refused
-from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.kv_versions import META
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.machine import Context, View
 from quorate.primitives.records import U64
 

@@ -43,6 +43,7 @@ from quorate.primitives.etcd_steps import (
     encode_outcome,
 )
 from quorate.primitives.etcd_verdicts import Verdicts, emptiness
+from quorate.primitives.events import EventKind
 from quorate.primitives.kv_versions import (
     REMOVALS_MAX,
     Busy,
@@ -59,7 +60,6 @@ from quorate.primitives.kv_versions import (
 from quorate.primitives.limits import REQUEST_BYTES_MAX, ROWS_A_COMMAND_MAX
 from quorate.primitives.machine import Context, View
 from quorate.primitives.records import U64
-from quorate.primitives.watch import EventKind
 
 PUT_ROWS: Final = 6
 """Rows that a put touches at most."""

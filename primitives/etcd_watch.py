@@ -21,13 +21,14 @@ from quorate.primitives.etcd_steps import (
     decode_entries,
 )
 from quorate.primitives.etcd_steps import KEY_BYTES_MAX as ETCD_KEY_BYTES_MAX
+from quorate.primitives.events import EventKind
 from quorate.primitives.handle import ClientPort
 from quorate.primitives.kv_versions import RANGE_REMOVED
 from quorate.primitives.limits import KEY_BYTES_MAX
 from quorate.primitives.position import Position
 from quorate.primitives.records import U32, U64
 from quorate.primitives.reference import Reference
-from quorate.primitives.watch import PROGRESS, EventKind, EventShape, StreamEvent, WatchPort
+from quorate.primitives.watch import PROGRESS, EventShape, StreamEvent, WatchPort
 
 _KINDS: Final = {
     PUT_PART: EventKind.PUT, REMOVED_PART: EventKind.REMOVED, EventKind.EXPIRED: EventKind.REMOVED,

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.errors import Code, Deleted, QuorateError, SessionLost, TooLarge
 from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.group_machine import (
@@ -24,7 +25,7 @@ from quorate.primitives.group_machine import (
     QueryOp,
     acknowledged,
 )
-from quorate.primitives.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, to_ttl_ms, together
+from quorate.primitives.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, together
 from quorate.primitives.holding import Held
 from quorate.primitives.many import Walk
 from quorate.primitives.position import Position

@@ -25,11 +25,15 @@ from quorate.primitives.arguments import (
     CONDITION,
     PENDING,
     TOO_LARGE,
+    asks_page,
     bad_op,
     is_key,
     within,
 )
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import INT_MAX, PAGE_BYTES_MAX, TTL_MS_MAX
 from quorate.primitives.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
 from quorate.primitives.machine import OK, Context, Machine, Result, View
@@ -44,7 +48,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U64
 
 DATA_BYTES_MAX: Final = 64 * 1024
@@ -507,7 +511,7 @@ class GroupMachine(Machine):
             Op.ACKNOWLEDGE: _value("ACKNOWLEDGE", TOKEN, Number("message"), space=Space.NEEDED),
         },
         {QueryOp.GET: Operation("GET", WANTED_KEY), QueryOp.PAGE: PAGE_BY_KEY},
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

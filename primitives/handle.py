@@ -7,7 +7,6 @@ stand-in.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from types import TracebackType
@@ -361,28 +360,6 @@ def check_revision(revision: int, what: str = "revision") -> int:
     if check_int64(revision, what) < 0:
         raise ValueError(f"a {what} is not negative, as {revision} is")
     return revision
-
-
-def to_ttl_ms(ttl: float | None, what: str = "ttl") -> int:
-    """A time to live in milliseconds, rounded up; 0 for None. Raises TypeError or ValueError, which name it
-    as ``what``, unless it is a number of seconds above 0 and at most ``TTL_MS_MAX``."""
-    if ttl is None:
-        return 0
-    if type(ttl) is not int and type(ttl) is not float:
-        raise TypeError(f"{what} is a number of seconds, not {type(ttl).__name__}")
-    if not 0 < ttl <= TTL_MS_MAX // 1000:
-        raise ValueError(f"{what} is above 0 and at most {TTL_MS_MAX // 1000} seconds, not {ttl}")
-    return math.ceil(ttl * 1000)
-
-
-def to_ms(seconds: float, what: str) -> int:
-    """A duration in milliseconds, rounded up. Raises TypeError or ValueError, which name it as ``what``,
-    unless it is a number of seconds from 0 to ``TTL_MS_MAX``."""
-    if type(seconds) is not int and type(seconds) is not float:
-        raise TypeError(f"{what} is a number of seconds, not {type(seconds).__name__}")
-    if not 0 <= seconds <= TTL_MS_MAX // 1000:
-        raise ValueError(f"{what} is 0 to {TTL_MS_MAX // 1000} seconds, not {seconds}")
-    return math.ceil(seconds * 1000)
 
 
 async def together(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:

@@ -6,6 +6,9 @@ from typing import Any, Final
 
 from quorate.primitives.arguments import BAD_ARGS, bad_op, within
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import INT_MAX
 from quorate.primitives.machine import Context, Machine, Result, View
 from quorate.primitives.operations import Number, Operation, Operations, Space
@@ -52,7 +55,7 @@ class IdGeneratorMachine(Machine):
     OPERATIONS = Operations(
         {Op.TAKE: Operation("TAKE", Number("n", 1, BLOCK_MAX), space=Space.NEEDED)},
         {QueryOp.LAST: Operation("LAST")},
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
 

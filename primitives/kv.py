@@ -8,15 +8,10 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 from quorate.primitives.codec import Key, Value, encode_key, encode_value, equals, has_order, read_key
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.errors import Code, Compacted
 from quorate.primitives.gathering import beforehand
-from quorate.primitives.handle import (
-    LINEARIZABLE,
-    ClientPort,
-    ReadLevel,
-    check_revision,
-    to_ttl_ms,
-)
+from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
 from quorate.primitives.kv_lease import KvLease as KvLease
 from quorate.primitives.kv_lease import Lasting, Numbered
 from quorate.primitives.kv_lease import LeaseInfo as LeaseInfo

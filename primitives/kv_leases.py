@@ -12,12 +12,12 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.events import EventKind
 from quorate.primitives.kv_versions import ATTACHED, claim, delete, find
 from quorate.primitives.lease_grace import graced_deadline_ms
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.machine import Context, View
 from quorate.primitives.records import U64
-from quorate.primitives.watch import EventKind
 
 LEASES: Final = 6
 """By number: ``_LEASE``, and unless the lease ends with a session, the handle of the timer and a byte for

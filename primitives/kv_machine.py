@@ -18,12 +18,16 @@ from quorate.primitives.arguments import (
     BAD_VALUE,
     CONDITION,
     TOO_LARGE,
+    asks_page,
     bad_op,
     is_key,
     within,
 )
 from quorate.primitives.errors import Code
 from quorate.primitives.kv_versions import EVENT_ID_BYTES, Bounded, Busy, Passing, between, find, revision_of
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import (
     ENCODED_KEY_BYTES_MAX,
     INT_MAX,
@@ -46,7 +50,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U32, U64
 
 
@@ -477,7 +481,7 @@ class KvMachine(Machine):
                 "RANGE", _START, _END, _ROWS, Boolean("with contents"), Boolean("reverse"), _REVISION
             ),
         },
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -21,9 +21,9 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.events import EventKind
 from quorate.primitives.machine import Context, View
 from quorate.primitives.records import U32, U64
-from quorate.primitives.watch import EventKind
 
 META: Final = 0
 """By name: a few single rows, see below."""

@@ -7,6 +7,9 @@ from typing import Any, Final
 from quorate.primitives.arguments import BAD_ARGS, bad_op, within
 from quorate.primitives.errors import Code
 from quorate.primitives.gate import Gate
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import INT_MAX
 from quorate.primitives.machine import OK, Context, Machine, Result, View
 from quorate.primitives.operations import Number, Operation, Operations, Space
@@ -67,7 +70,7 @@ class LatchMachine(Machine):
             Op.RESET: Operation("RESET", Number("count"), optional=1, space=Space.NEEDED),
         },
         {QueryOp.COUNT: Operation("COUNT")},
-        has_capacity=True, level=3,
+        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

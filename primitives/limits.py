@@ -62,3 +62,6 @@ HISTORY_AGE_MS: Final = 900_000
 """How long an event stays in the history, in log time, unless the other two limits remove it earlier."""
 WATCH_CREDIT_MAX: Final = 1 << 40
 """The most bytes of events that a client may let a node send ahead."""
+PUT_MANY_MAX: Final = 160
+"""Entries of one command that sets many. Each touches up to six rows, if it replaces a void entry, and all of
+them must fit into ``ROWS_A_COMMAND_MAX``."""

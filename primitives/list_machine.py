@@ -12,9 +12,19 @@ from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.arguments import BAD_ARGS, BAD_VALUE, CONDITION, TOO_LARGE, bad_op, cut, within
+from quorate.primitives.arguments import (
+    BAD_ARGS,
+    BAD_VALUE,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    cut,
+    within,
+)
 from quorate.primitives.codec import equals
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.events import EventKind
 from quorate.primitives.limits import INT_MAX, INT_MIN, PAGE_BYTES_MAX, VALUE_BYTES_MAX
 from quorate.primitives.machine import OK, Context, Machine, Result, View
 from quorate.primitives.operations import (
@@ -30,10 +40,9 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U64
 from quorate.primitives.sequence import ITEM_BYTES, Sequence, Shape, items_of
-from quorate.primitives.watch import EventKind
 
 INSERT_MANY_MAX: Final = 200
 """Elements of one command."""

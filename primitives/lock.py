@@ -12,6 +12,7 @@ from typing import Final
 import anyio
 
 from quorate.primitives.callers import OpenBlocks, current_callers
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import (
@@ -23,7 +24,6 @@ from quorate.primitives.handle import (
     Lease,
     LeaseState,
     ReadLevel,
-    to_ttl_ms,
     together,
 )
 from quorate.primitives.holding import Acquirer, Held, Holder

@@ -21,6 +21,9 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.arguments import BAD_ARGS, within
 from quorate.primitives.claims import Claim
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import (
+    LEVEL_OF_LOCK_DELAYS,
+)
 from quorate.primitives.limits import LOCK_IDLE_MS, TTL_MS_MAX
 from quorate.primitives.line import SLICE_WAITERS, WAITERS_MAX, Line
 from quorate.primitives.machine import OK, Context, Machine, Result, View
@@ -310,7 +313,7 @@ class LockMachine(Machine):
             Op.TRY_ACQUIRE: Operation("TRY_ACQUIRE", space=Space.NEEDED),
             Op.RELEASE: Operation("RELEASE", TOKEN, space=Space.FREES),
             Op.ACQUIRE_DELAYED: Operation(
-                "ACQUIRE_DELAYED", Boolean("wait"), Number("delay", 1, TTL_MS_MAX), deferred=True, level=3,
+                "ACQUIRE_DELAYED", Boolean("wait"), Number("delay", 1, TTL_MS_MAX), deferred=True, level=LEVEL_OF_LOCK_DELAYS,
                 space=Space.NEEDED,
             ),
         },

@@ -9,9 +9,11 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from quorate.primitives.codec import Value, check_name, encode_value, read_value
+from quorate.primitives.durations import to_ms
 from quorate.primitives.errors import Code, Compacted, QuorateError, Retry, SessionLost, WatchOverflow
+from quorate.primitives.events import EventKind
 from quorate.primitives.gathering import check_whole
-from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, to_ms
+from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.items import Turns
 from quorate.primitives.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
 from quorate.primitives.log_machine import APPEND_MAX, INFO, TRIMMED, LogMachine, Op, QueryOp
@@ -21,7 +23,7 @@ from quorate.primitives.position import Position
 from quorate.primitives.records import U64
 from quorate.primitives.reference import Reference
 from quorate.primitives.together import shown_name
-from quorate.primitives.watch import BUFFER_BYTES, EventKind, EventShape, StreamEvent
+from quorate.primitives.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.watching import Watch, WatchedHandle
 
 SAVE_EVERY: Final = 100

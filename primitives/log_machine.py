@@ -15,8 +15,12 @@ import struct
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.arguments import BAD_ARGS, CONDITION, bad_op, cut, within
+from quorate.primitives.arguments import BAD_ARGS, CONDITION, asks_page, bad_op, cut, within
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.events import EventKind
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import INT_MAX, NAME_BYTES_MAX, PAGE_BYTES_MAX, PAGE_ROWS_MAX, TTL_MS_MAX
 from quorate.primitives.machine import OK, Context, Machine, Result, View
 from quorate.primitives.operations import (
@@ -30,9 +34,8 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U64
-from quorate.primitives.watch import EventKind
 
 APPEND_MAX: Final = 200
 """Entries of one command."""
@@ -331,7 +334,7 @@ class LogMachine(Machine):
                 "CONSUMERS", Bytes("after", 0, NAME_BYTES_MAX), _ROWS, Boolean("with contents")
             ),
         },
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
 

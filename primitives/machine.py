@@ -74,7 +74,7 @@ class View(ABC):
 
     level: int
     """The level at which the group applies this. An entry has the same effect in every release, so what a new
-    release does differently depends on it: ``if ctx.level >= 5:``. In queries: that of the last entry."""
+    release does differently depends on it: ``if ctx.level >= LEVEL_OF_HOLDS:``. In queries: that of the last entry."""
     revision: Revision
     """The revision of the last command that the group applied."""
     log_time_ms: int

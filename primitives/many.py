@@ -12,16 +12,13 @@ from quorate.primitives.errors import Unavailable
 from quorate.primitives.gathering import check_whole, in_several_queries
 from quorate.primitives.handle import ClientPort, ReadLevel, together
 from quorate.primitives.items import Turns
-from quorate.primitives.limits import ARGUMENT_BYTES_MAX, PAGE_ROWS_MAX, VALUE_BYTES_MAX
+from quorate.primitives.limits import ARGUMENT_BYTES_MAX, PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
 from quorate.primitives.pages import decode_page, decode_series
 from quorate.primitives.records import Answer
 from quorate.primitives.reference import Reference
 
 T = TypeVar("T")
 
-PUT_MANY_MAX: Final = 160
-"""Entries of one command that sets many: each touches up to six rows of a state machine's, namely if it takes
-the place of one that is void, and all of them fit into ``limits.ROWS_A_COMMAND_MAX``."""
 _KEYS_BYTES_MAX: Final = ARGUMENT_BYTES_MAX - 64
 _KEY_OVERHEAD_BYTES: Final = 8
 """The most that a key adds to the arguments besides its own bytes: its head, and a value's length."""

@@ -23,6 +23,7 @@ from quorate.primitives.codec import (
     read_key,
     read_value,
 )
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.errors import Code, TooLarge, UpgradeNeeded
 from quorate.primitives.gathering import not_in_transactions
 from quorate.primitives.handle import (
@@ -33,7 +34,6 @@ from quorate.primitives.handle import (
     check_int64,
     check_partitions,
     check_revision,
-    to_ttl_ms,
 )
 from quorate.primitives.holding import Acquirer, BoundEntries, Held, Holder
 from quorate.primitives.limits import VALUE_BYTES_MAX

@@ -12,6 +12,7 @@ from quorate.primitives.arguments import (
     BAD_VALUE,
     CONDITION,
     TOO_LARGE,
+    asks_page,
     bad_op,
     cut,
     is_key,
@@ -21,18 +22,21 @@ from quorate.primitives.claims import Claim
 from quorate.primitives.entries import claim, find, meta_of, place, shown, value_of, write
 from quorate.primitives.errors import Code
 from quorate.primitives.integers import decode_integer, encode_integer
+from quorate.primitives.levels import (
+    LEVEL_OF_TASK_TOOLS,
+)
 from quorate.primitives.limits import (
     INT_MAX,
     INT_MIN,
     PAGE_BYTES_MAX,
     PAGE_ROWS_MAX,
+    PUT_MANY_MAX,
     REQUEST_BYTES_MAX,
     TTL_MS_MAX,
     VALUE_BYTES_MAX,
 )
 from quorate.primitives.lock_machine import Locks
 from quorate.primitives.machine import OK, Context, Machine, Result, View
-from quorate.primitives.many import PUT_MANY_MAX
 from quorate.primitives.operations import (
     CLEAR,
     INTEGER,
@@ -52,7 +56,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, decode_series, encode_page, encode_series
+from quorate.primitives.pages import decode_series, encode_page, encode_series
 from quorate.primitives.records import U64
 
 
@@ -343,7 +347,7 @@ class MapMachine(Machine):
                 "COMPARE_AND_SET", KEY, TTL, Length(), body=Body.OLD_AND_NEW, space=Space.TAKES
             ),
             Op.INCREMENT: Operation(
-                "INCREMENT", KEY, INTEGER, later=(Boolean("creates"),), later_level=7, space=Space.TAKES
+                "INCREMENT", KEY, INTEGER, later=(Boolean("creates"),), later_level=LEVEL_OF_TASK_TOOLS, space=Space.TAKES
             ),
             Op.CLEAR: CLEAR,
             Op.PUT_MANY: Operation(
@@ -351,8 +355,8 @@ class MapMachine(Machine):
             ),
             Op.LOCK: Operation("LOCK", KEY, Boolean("wait"), deferred=True, space=Space.NEEDED),
             Op.UNLOCK: Operation("UNLOCK", WANTED_KEY, TOKEN, space=Space.FREES),
-            Op.SET_TTL: Operation("SET_TTL", WANTED_KEY, TTL, space=Space.NEEDED, level=7),
-            Op.ADD_ONCE: Operation("ADD_ONCE", KEY, Key("member"), TTL, space=Space.TAKES, level=7),
+            Op.SET_TTL: Operation("SET_TTL", WANTED_KEY, TTL, space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS),
+            Op.ADD_ONCE: Operation("ADD_ONCE", KEY, Key("member"), TTL, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS),
         },
         {
             QueryOp.GET: Operation("GET", WANTED_KEY),

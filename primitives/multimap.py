@@ -11,8 +11,8 @@ from quorate.primitives.errors import Code
 from quorate.primitives.gathering import check_whole
 from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions
 from quorate.primitives.items import Turns
-from quorate.primitives.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
-from quorate.primitives.many import PUT_MANY_MAX, Walk, everywhere, fitting, send_many, several
+from quorate.primitives.limits import PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
+from quorate.primitives.many import Walk, everywhere, fitting, send_many, several
 from quorate.primitives.multimap_machine import (
     EMPTIED,
     MultimapMachine,

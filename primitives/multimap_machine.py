@@ -23,6 +23,7 @@ from quorate.primitives.arguments import (
     BAD_VALUE,
     CONDITION,
     TOO_LARGE,
+    asks_page,
     bad_op,
     cut,
     is_key,
@@ -30,15 +31,19 @@ from quorate.primitives.arguments import (
 )
 from quorate.primitives.codec import canonical
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.events import EventKind
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import (
     ENCODED_KEY_BYTES_MAX,
     PAGE_BYTES_MAX,
     PAGE_ROWS_MAX,
+    PUT_MANY_MAX,
     REQUEST_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
 from quorate.primitives.machine import OK, Context, Machine, Result, View
-from quorate.primitives.many import PUT_MANY_MAX
 from quorate.primitives.operations import (
     CLEAR,
     KEY,
@@ -52,9 +57,8 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, decode_page, encode_page
+from quorate.primitives.pages import decode_page, encode_page
 from quorate.primitives.records import U32, U64
-from quorate.primitives.watch import EventKind
 
 SLICE_VALUES: Final = 80
 """Removed values whose rows one slice removes: up to four each, besides those of a command that replaces
@@ -374,7 +378,7 @@ class MultimapMachine(Machine):
             ),
         },
         partitioned=True,
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
 

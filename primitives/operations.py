@@ -11,6 +11,9 @@ from typing import Any, Final
 
 from quorate.primitives.codec import check_namespace, decode_key
 from quorate.primitives.errors import Code, TooLarge
+from quorate.primitives.levels import (
+    LEVEL_MIN,
+)
 from quorate.primitives.limits import (
     ENCODED_KEY_BYTES_MAX,
     INT_MAX,
@@ -284,7 +287,7 @@ class Operation:
         self, name: str, *arguments: Argument, optional: int = 0, each: tuple[Argument, ...] = (),
         least: int = 0, most: int = 0, body: int = Body.NOTHING, body_bytes_max: int = VALUE_BYTES_MAX,
         compares: int = 0, space: int = Space.UNSAID, replaces: int = 0, deferred: bool = False,
-        by_holder: bool = False, level: int = 1, later: tuple[Argument, ...] = (), later_level: int = 1,
+        by_holder: bool = False, level: int = LEVEL_MIN, later: tuple[Argument, ...] = (), later_level: int = LEVEL_MIN,
     ) -> None:
         self._former: Final = len(arguments)
         """The number of arguments without those that were added later."""
@@ -458,7 +461,7 @@ class Operations:
 
     def __init__(
         self, commands: Mapping[int, Operation], queries: Mapping[int, Operation], *,
-        partitioned: bool = False, has_capacity: bool = False, has_class: bool = False, level: int = 1,
+        partitioned: bool = False, has_capacity: bool = False, has_class: bool = False, level: int = LEVEL_MIN,
         once: Collection[int] | None = None,
     ) -> None:
         self._once: Final = None if once is None else frozenset(once)

@@ -16,6 +16,9 @@ from typing import Any, Final
 from quorate.primitives.arguments import BAD_ARGS, bad_op, within
 from quorate.primitives.codec import decode_value, encode_value
 from quorate.primitives.errors import Code, CommandRefused, MachineMissing, TooLarge
+from quorate.primitives.levels import (
+    LEVEL_OF_MACHINES,
+)
 from quorate.primitives.machine import Context, Machine, Result, RowsExceeded, View
 from quorate.primitives.machine_loading import CLASSES
 from quorate.primitives.machine_sizes import is_memory_short
@@ -28,8 +31,11 @@ VERSION_MAX: Final = 0xFFFF_FFFF
 _ARGUMENTS: Final = (Text("machine"), Number("version", 0, VERSION_MAX), Text("method"))
 
 
-_EXPLAINING: Final = frozenset(f"quorate.primitives.{name}" for name in ("codec", "handle", "state_machine"))
-"""Modules whose errors tell the caller of a machine what is wrong."""
+_EXPLAINING: Final = frozenset({
+    "quorate.primitives.codec", "quorate.primitives.durations",
+    "quorate.primitives.state_machine",
+})
+"""Modules whose errors tell the caller of a machine what is wrong. Their texts are replicated answers."""
 
 
 class HookFailed(Exception):
@@ -214,7 +220,7 @@ class MachineMachine(Machine):
     OPERATIONS = Operations(
         {Op.CALL: Operation("CALL", *_ARGUMENTS, body=Body.VALUE, space=Space.TAKES)},
         {QueryOp.ASK: Operation("ASK", *_ARGUMENTS, body=Body.VALUE)},
-        has_class=True, level=3,
+        has_class=True, level=LEVEL_OF_MACHINES,
     )
 
     def objection(self, config: bytes) -> str:

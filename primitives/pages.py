@@ -13,21 +13,12 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
-
-from quorate.primitives.arguments import within
-from quorate.primitives.limits import PAGE_ROWS_MAX
+from typing import Final
 
 _ROW: Final = struct.Struct(">HI")
 _LENGTH: Final = struct.Struct(">I")
 _MISSING: Final = 0xFFFFFFFF
 _MISSING_BYTES: Final = _LENGTH.pack(_MISSING)
-
-
-def asks_page(args: list[Any]) -> bool:
-    """Returns whether these can be the arguments ``[after, rows, values]`` of a query for a page. The state
-    machine checks ``after`` itself."""
-    return len(args) == 3 and within(args[1], 1, PAGE_ROWS_MAX) and type(args[2]) is bool
 
 
 def encode_page(rows: Iterable[tuple[bytes, bytes]], rows_max: int, bytes_max: int) -> bytes:

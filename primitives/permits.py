@@ -15,13 +15,13 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.arguments import BAD_ARGS, CONDITION, PENDING
+from quorate.primitives.arguments import BAD_ARGS, CONDITION, PENDING, asks_page
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.limits import PAGE_BYTES_MAX, PAGE_ROWS_MAX
 from quorate.primitives.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
 from quorate.primitives.machine import OK, Context, Result, View
 from quorate.primitives.operations import Boolean, Bytes, Number, Operation
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U64
 
 SLICE_GRANTS: Final = 100

@@ -16,8 +16,18 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.arguments import BAD_ARGS, BAD_VALUE, CONDITION, PENDING, TOO_LARGE, bad_op, cut
+from quorate.primitives.arguments import (
+    BAD_ARGS,
+    BAD_VALUE,
+    CONDITION,
+    PENDING,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    cut,
+)
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.events import EventKind
 from quorate.primitives.limits import INT_MAX, PAGE_BYTES_MAX, VALUE_BYTES_MAX
 from quorate.primitives.line import SLICE_WAITERS, WAITERS_MAX, Line
 from quorate.primitives.machine import OK, Context, Machine, Result, View
@@ -31,9 +41,8 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U64
-from quorate.primitives.watch import EventKind
 
 OFFER_MANY_MAX: Final = 200
 """Elements of one command."""

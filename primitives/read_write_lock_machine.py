@@ -7,6 +7,9 @@ from typing import Any, Final
 
 from quorate.primitives.arguments import BAD_ARGS, bad_op
 from quorate.primitives.claims import Claim
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import LOCK_IDLE_MS
 from quorate.primitives.machine import Context, Machine, Result, View
 from quorate.primitives.operations import TOKEN, Boolean, Operation, Operations, Space
@@ -56,7 +59,7 @@ class ReadWriteLockMachine(Machine):
             Op.DOWNGRADE: Operation("DOWNGRADE", TOKEN, space=Space.NEEDED),
         },
         {QueryOp.PAGE: PAGE},
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -8,6 +8,9 @@ from typing import Any, Final
 from quorate.primitives.arguments import BAD_ARGS, bad_op, within
 from quorate.primitives.claims import Claim
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import INT_MAX
 from quorate.primitives.machine import OK, Context, Machine, Result, View
 from quorate.primitives.operations import TOKEN, Number, Operation, Operations, Space
@@ -63,7 +66,7 @@ class SemaphoreMachine(Machine):
         },
         {QueryOp.STATE: Operation("STATE"), QueryOp.PAGE: PAGE},
         has_capacity=True,
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

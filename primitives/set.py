@@ -8,17 +8,11 @@ from functools import partial
 from typing import Any
 
 from quorate.primitives.codec import Key, encode_key, read_key, read_value
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.entries import HEADER
 from quorate.primitives.errors import Code
 from quorate.primitives.gathering import check_whole
-from quorate.primitives.handle import (
-    LINEARIZABLE,
-    ClientPort,
-    ReadLevel,
-    check_partitions,
-    to_ttl_ms,
-    together,
-)
+from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions, together
 from quorate.primitives.many import Walk, everywhere, head
 from quorate.primitives.records import U32, U64
 from quorate.primitives.set_machine import MANY_MAX, Op, QueryOp, SetMachine

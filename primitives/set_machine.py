@@ -7,7 +7,16 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.primitives import entries
-from quorate.primitives.arguments import BAD_ARGS, BAD_KEY, CONDITION, TOO_LARGE, bad_op, is_key, within
+from quorate.primitives.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    is_key,
+    within,
+)
 from quorate.primitives.entries import ENTRIES, meta_of, write
 from quorate.primitives.errors import Code
 from quorate.primitives.limits import ENCODED_KEY_BYTES_MAX, PAGE_BYTES_MAX, TTL_MS_MAX
@@ -25,7 +34,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U32
 
 MANY_MAX: Final = 200

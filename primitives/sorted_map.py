@@ -7,8 +7,9 @@ from functools import partial
 from typing import TypeVar
 
 from quorate.primitives.codec import Key, Value, decode_key, encode_value, read_key
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.gathering import not_in_transactions
-from quorate.primitives.handle import LINEARIZABLE, ReadLevel, to_ttl_ms, together
+from quorate.primitives.handle import LINEARIZABLE, ReadLevel, together
 from quorate.primitives.map import Map, value_of_row
 from quorate.primitives.ranges import Bounds, Items, Ranges, append, find_end, pop_end
 from quorate.primitives.ranges import Page as Page

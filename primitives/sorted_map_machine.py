@@ -7,6 +7,9 @@ from typing import Any
 from quorate.primitives import sorted_entries
 from quorate.primitives.arguments import BAD_ARGS
 from quorate.primitives.entries import take_back
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.machine import OK, Context, Result, View
 from quorate.primitives.map_machine import MapMachine
 from quorate.primitives.map_machine import Op as MapOp
@@ -31,7 +34,7 @@ class SortedMapMachine(MapMachine):
     OPERATIONS = Operations(
         {**MapMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ENTRY, Op.NUMBER: NUMBER},
         {**MapMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
-        partitioned=True, level=3,
+        partitioned=True, level=LEVEL_OF_MORE_TYPES,
         once=(MapOp.LOCK, MapOp.UNLOCK),
     )
 

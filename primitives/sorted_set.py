@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from quorate.primitives.codec import Key, decode_key, read_key
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.gathering import not_in_transactions
-from quorate.primitives.handle import LINEARIZABLE, ReadLevel, to_ttl_ms
+from quorate.primitives.handle import LINEARIZABLE, ReadLevel
 from quorate.primitives.ranges import Bounds, Items, Page, Ranges, append, find_end, pop_end
 from quorate.primitives.set import Set
 from quorate.primitives.sorted_set_machine import SortedSetMachine

@@ -6,6 +6,9 @@ from typing import Any
 
 from quorate.primitives import sorted_entries
 from quorate.primitives.arguments import BAD_ARGS
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.machine import Context, Result, View
 from quorate.primitives.operations import Operations
 from quorate.primitives.set_machine import SetMachine
@@ -20,7 +23,7 @@ class SortedSetMachine(SetMachine):
     OPERATIONS = Operations(
         {**SetMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ELEMENT, Op.NUMBER: NUMBER},
         {**SetMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
-        partitioned=True, level=3,
+        partitioned=True, level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
 

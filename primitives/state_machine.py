@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 from typing import Any, ClassVar, Final, NoReturn, TypeVar, overload
 
 from quorate.primitives.codec import Key, Value, decode_value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.errors import CommandRefused
-from quorate.primitives.handle import to_ttl_ms
+from quorate.primitives.events import EventKind
 from quorate.primitives.machine import Context, Table, TableView, View
-from quorate.primitives.watch import EventKind
 
 Method = TypeVar("Method", bound=Callable[..., Any])
 

@@ -20,12 +20,16 @@ from quorate.primitives.arguments import (
     BAD_VALUE,
     CONDITION,
     TOO_LARGE,
+    asks_page,
     bad_op,
     is_key,
     within,
 )
 from quorate.primitives.entries import ENTRIES, claim, find, meta_of, place, shown, write
 from quorate.primitives.errors import Code
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+)
 from quorate.primitives.limits import (
     ENCODED_KEY_BYTES_MAX,
     INT_MAX,
@@ -49,7 +53,7 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, encode_page
+from quorate.primitives.pages import encode_page
 from quorate.primitives.records import U64
 from quorate.primitives.sorted_entries import DIGITS, OVERFLOW, RANGE, choose, numbered
 from quorate.primitives.sorted_entries import QueryOp as RangeOp
@@ -295,7 +299,7 @@ class TreeMachine(Machine):
             ),
             RangeOp.RANGE: RANGE,
         },
-        level=3,
+        level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
 

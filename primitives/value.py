@@ -7,9 +7,10 @@ from typing import Any
 
 from quorate.primitives import codec, entries
 from quorate.primitives.codec import encode_value, has_order, read_value
+from quorate.primitives.durations import to_ttl_ms
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.gathering import not_in_transactions
-from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision, to_ttl_ms
+from quorate.primitives.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
 from quorate.primitives.limits import VALUE_BYTES_MAX
 from quorate.primitives.map import Entry, find_order
 from quorate.primitives.position import Position

@@ -12,28 +12,12 @@ from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, Final, NamedTuple, Protocol
 
+from quorate.primitives.events import EventKind
 from quorate.primitives.limits import ENCODED_KEY_BYTES_MAX
 from quorate.primitives.position import Position
 
 BUFFER_BYTES: Final = 4 << 20
 """The default size of a watch's buffer."""
-
-
-class EventKind:
-    """Kinds of events, in histories and on the wire. Never renumber. A machine's own kinds start at 16."""
-
-    PUT: Final = 1
-    """A key has a new value."""
-    REMOVED: Final = 2
-    """A key was removed by a command."""
-    EXPIRED: Final = 3
-    """A key's time to live ended, or the session that it was bound to."""
-    CLEARED: Final = 4
-    """All keys were removed at once; the event names none."""
-    DELETED: Final = 5
-    """The primitive itself was deleted. This is its last event."""
-
-
 PROGRESS: Final = 0
 """Only clients use this kind: the position moved without an event."""
 

@@ -11,18 +11,10 @@ from typing import Any, Final
 import anyio
 
 from quorate.primitives.codec import Value, encode_value, read_value
+from quorate.primitives.durations import to_ms, to_ttl_ms
 from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.gathering import check_whole
-from quorate.primitives.handle import (
-    LINEARIZABLE,
-    ClientPort,
-    Lease,
-    LeaseState,
-    ReadLevel,
-    check_int64,
-    to_ms,
-    to_ttl_ms,
-)
+from quorate.primitives.handle import LINEARIZABLE, ClientPort, Lease, LeaseState, ReadLevel, check_int64
 from quorate.primitives.holding import Held, Interrupted
 from quorate.primitives.items import Items
 from quorate.primitives.limits import VALUE_BYTES_MAX

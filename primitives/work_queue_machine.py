@@ -20,8 +20,13 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.primitives import work_queue_tasks as tasks
-from quorate.primitives.arguments import BAD_ARGS, CONDITION, PENDING, bad_op, cut, within
+from quorate.primitives.arguments import BAD_ARGS, CONDITION, PENDING, asks_page, bad_op, cut, within
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.events import EventKind
+from quorate.primitives.levels import (
+    LEVEL_OF_MORE_TYPES,
+    LEVEL_OF_TASK_TOOLS,
+)
 from quorate.primitives.limits import INT_MAX, INT_MIN, PAGE_BYTES_MAX, TTL_MS_MAX
 from quorate.primitives.line import SLICE_WAITERS, WAITERS_MAX
 from quorate.primitives.machine import OK, Context, Machine, Result, View
@@ -37,9 +42,8 @@ from quorate.primitives.operations import (
     Operations,
     Space,
 )
-from quorate.primitives.pages import asks_page, decode_series, encode_page
+from quorate.primitives.pages import decode_series, encode_page
 from quorate.primitives.records import U64
-from quorate.primitives.watch import EventKind
 from quorate.primitives.work_queue_pace import LIMITS, NO_TIMER, RATE_MAX, Pace, decode_pace, encode_pace
 from quorate.primitives.work_queue_tasks import (
     DEAD,
@@ -388,22 +392,22 @@ class WorkQueueMachine(Machine):
             Op.CLEAR: CLEAR,
             Op.SUBMIT_EXPIRING: Operation(
                 "SUBMIT_EXPIRING", _PRIORITY, _DELAY, Number("ttl", 1, TTL_MS_MAX), each=(Length(),), least=1,
-                most=SUBMIT_MAX, body=Body.VALUES, space=Space.TAKES, level=7,
+                most=SUBMIT_MAX, body=Body.VALUES, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS,
             ),
             Op.TAKE_MANY: Operation(
                 "TAKE_MANY", _LIMIT, Number("most", 1, MANY_MAX), Boolean("wait"), deferred=True,
-                space=Space.NEEDED, level=7,
+                space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
             ),
             Op.COMPLETE_MANY: Operation(
-                "COMPLETE_MANY", each=(_ID, TOKEN), least=1, most=MANY_MAX, space=Space.FREES, level=7
+                "COMPLETE_MANY", each=(_ID, TOKEN), least=1, most=MANY_MAX, space=Space.FREES, level=LEVEL_OF_TASK_TOOLS
             ),
             Op.CLEAR_WAITING: Operation(
-                "CLEAR_WAITING", Number("after"), Number("last"), space=Space.FREES, level=7
+                "CLEAR_WAITING", Number("after"), Number("last"), space=Space.FREES, level=LEVEL_OF_TASK_TOOLS
             ),
             Op.SET_LIMITS: Operation(
                 "SET_LIMITS", Number("rate", 0, RATE_MAX), Number("per", 1, TTL_MS_MAX),
                 Number("burst", 1, RATE_MAX), Number("running", 0, RATE_MAX, or_none=True),
-                space=Space.NEEDED, level=7,
+                space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
             ),
         },
         {
@@ -413,7 +417,7 @@ class WorkQueueMachine(Machine):
             QueryOp.GET: Operation("GET", _ID),
             QueryOp.LIMITS: Operation("LIMITS"),
         },
-        has_capacity=True, level=3,
+        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
 

@@ -15,12 +15,15 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.events import EventKind
+from quorate.primitives.levels import (
+    LEVEL_OF_LOSSES,
+)
 from quorate.primitives.limits import INT_MAX, PAGE_BYTES_MAX
 from quorate.primitives.line import Line
 from quorate.primitives.machine import Context, Result, View
 from quorate.primitives.pages import encode_series
 from quorate.primitives.records import U64
-from quorate.primitives.watch import EventKind
 from quorate.primitives.work_queue_pace import (
     NO_TIMER,
     by_rate,
@@ -37,8 +40,6 @@ LOST_MAX: Final = 10
 """A task is dead after this many lost attempts, if its queue limits attempts: it may be what ends its
 workers.
 """
-LEVEL_OF_LOSSES: Final = 5
-"""From this level on, lost attempts are counted apart from failed ones."""
 SLICE_ROWS: Final = 150
 """Cleared tasks that one slice removes."""
 

@@ -16,13 +16,13 @@ from typing import Final, TypeVar
 
 from quorate.bench.programs.arguments import count
 from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
 from quorate.shards.balancing.planner import place_new_group, plan
 from quorate.shards.balancing.preview import carried_out
 from quorate.shards.balancing.steps import Limits, Observations
 from quorate.shards.system.state import (
-    LEVEL,
     SYSTEM_VOTERS_MAX,
     ClusterState,
     Member,

@@ -17,6 +17,7 @@ from typing import Any, Final, NamedTuple
 from quorate.bench.micro.steps import ADDRESS, GROUPS, SYSTEM_CLOCK, Sample, Session
 from quorate.bench.world.disk import Disk, SimStore
 from quorate.primitives.ids import GroupId, NodeId, SlotId
+from quorate.primitives.levels import LEVEL
 from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.access.audit import Caller
@@ -27,7 +28,6 @@ from quorate.shards.ports.store import Store
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore
 from quorate.shards.system.placement import Founding
-from quorate.shards.system.state import LEVEL
 
 NODES: Final = (NodeId(1), NodeId(2), NodeId(3))
 FOUNDING: Final = Founding(

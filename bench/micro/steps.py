@@ -21,6 +21,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.ids import CATALOG_ID, SLOTS, GroupId, NodeId, PrimitiveId, SlotId
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.lock import Lock
 from quorate.primitives.map import Map
 from quorate.primitives.map_machine import Op, QueryOp
@@ -70,7 +71,6 @@ from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.store.batch import RocksBatch
 from quorate.shards.store.layout import STATE_PREFIX
 from quorate.shards.system.placement import Founding, machines_of
-from quorate.shards.system.state import LEVEL
 
 GROUP: Final = GroupId(1)
 SLOT: Final = SlotId(7)

@@ -16,6 +16,7 @@ from quorate.bench.world.operator import Operator
 from quorate.bench.world.target import Details
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL
 from quorate.raftgroup.types import Config, ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.engine import Engine
@@ -28,7 +29,7 @@ from quorate.shards.system import levels
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.placement import Founding
 from quorate.shards.system.records import level_record
-from quorate.shards.system.state import LEVEL, ClusterState
+from quorate.shards.system.state import ClusterState
 
 START_MS: Final = 100_000
 """By how much the clock of each node is ahead of that of the one before."""

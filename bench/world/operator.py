@@ -14,6 +14,7 @@ from typing import Final, Protocol
 
 from quorate.bench.world.clock import Heap
 from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL, LEVEL_OF_CHANGES
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.records import (
@@ -28,8 +29,6 @@ from quorate.shards.system.records import (
     setting_record,
 )
 from quorate.shards.system.state import (
-    LEVEL,
-    LEVEL_OF_CHANGES,
     SYSTEM_VOTERS_MAX,
     ClusterState,
     NodeState,

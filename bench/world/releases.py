@@ -14,9 +14,19 @@ from quorate.primitives.codec import unpack
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.layout import HOST_ID, PREFIX, HostTable
-from quorate.primitives.host.levels import LEVEL_OF_LARGE_KEY_SPACES, LEVEL_OF_SUCCESSION
 from quorate.primitives.host.requests import OPERATIONS
 from quorate.primitives.ids import GROUP_SLOT, NodeId
+from quorate.primitives.levels import (
+    LEVEL,
+    LEVEL_MIN,
+    LEVEL_OF_ACCESS,
+    LEVEL_OF_CHANGES,
+    LEVEL_OF_LARGE_KEY_SPACES,
+    LEVEL_OF_MACHINES,
+    LEVEL_OF_SUCCESSION,
+    LEVEL_OF_TRACES,
+    LEVEL_OF_WITHDRAWALS,
+)
 from quorate.primitives.records import (
     FIXED_REVISIONS,
     Command,
@@ -37,14 +47,9 @@ from quorate.shards.messages.wire import SECTION_HEADER_BYTES, SectionKind
 from quorate.shards.system import machine
 from quorate.shards.system.levels import Levels
 from quorate.shards.system.records import SYSTEM_ID, SystemOp
-from quorate.shards.system.state import LEVEL, LEVEL_MIN, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES
 
-_LEVEL_OF_MACHINES: Final = 3
-"""From this level on there are machines of users."""
-_LEVEL_OF_TRACES: Final = 4
-_LEVEL_OF_WITHDRAWALS: Final = 5
 _RECORDS: Final = dict.fromkeys(range(Kind.COMMAND, Kind.MOVE), LEVEL_MIN) | {
-    Kind.MOVE: LEVEL_OF_CHANGES, Kind.COMPARE: _LEVEL_OF_MACHINES,
+    Kind.MOVE: LEVEL_OF_CHANGES, Kind.COMPARE: LEVEL_OF_MACHINES,
 }
 _SYSTEM_OPERATIONS: Final = {
     SystemOp.FOUND: LEVEL_MIN, SystemOp.NODE: LEVEL_MIN,
@@ -54,13 +59,13 @@ _SYSTEM_OPERATIONS: Final = {
 _SECTIONS: Final = {
     **dict.fromkeys(range(SectionKind.RAFT, SectionKind.ADMIN_REPLY + 1), LEVEL_MIN),
     SectionKind.REPORT_ASK: LEVEL_OF_CHANGES, SectionKind.REPORT: LEVEL_OF_CHANGES,
-    SectionKind.TRACES: _LEVEL_OF_TRACES, SectionKind.WITHDRAWN: _LEVEL_OF_WITHDRAWALS,
+    SectionKind.TRACES: LEVEL_OF_TRACES, SectionKind.WITHDRAWN: LEVEL_OF_WITHDRAWALS,
 }
 _TABLES: Final[dict[tuple[int, int], dict[int, int]]] = {
     HOST_ID: {
         **dict.fromkeys(range(HostTable.META, HostTable.HISTORY + 1), LEVEL_MIN),
         **dict.fromkeys(range(HostTable.FROZEN, HostTable.CLAIMED + 1), LEVEL_OF_CHANGES),
-        HostTable.DIGEST: _LEVEL_OF_MACHINES,
+        HostTable.DIGEST: LEVEL_OF_MACHINES,
     },
     SYSTEM_ID: {
         **dict.fromkeys(range(machine.CLUSTER, machine.SLOT_TABLE + 1), LEVEL_MIN),
@@ -130,7 +135,7 @@ def level_of_record(data: bytes) -> int:
     if isinstance(record, Fire) and record.served_ms >= 0:
         return LEVEL_OF_LARGE_KEY_SPACES
     if isinstance(record, Fire) and record.count & FIXED_REVISIONS:
-        return _LEVEL_OF_MACHINES
+        return LEVEL_OF_MACHINES
     if isinstance(record, FinishDeletion) and record.highest:
         return LEVEL_OF_SUCCESSION
     if isinstance(record, EndSession) and record.slot != GROUP_SLOT:

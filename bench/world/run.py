@@ -26,9 +26,9 @@ from quorate.bench.world.wires import Listener
 from quorate.primitives import errors
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.ids import NodeId
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.raftgroup import types as raft
 from quorate.shards.system.levels import OWN_LEVELS, Levels
-from quorate.shards.system.state import LEVEL, LEVEL_MIN
 
 __all__ = ["VIOLATIONS", "Setting", "World", "make_workload", "repeat_command", "run_seed"]
 

@@ -13,6 +13,7 @@ from typing import Final, Protocol
 from quorate.bench.world.clock import Heap
 from quorate.bench.world.nodes import SimNode
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.connection import (
     CAPABILITIES,
     Connection,
@@ -23,7 +24,6 @@ from quorate.router.connection import (
 )
 from quorate.router.frames import VERSION, FrameKind
 from quorate.shards.access import audit
-from quorate.shards.system.state import LEVEL_OF_CHANGES
 
 DELAY_MS: Final = (0, 2)
 REFUSAL_MS: Final = (0, 5)

@@ -19,6 +19,7 @@ from quorate.ops.backups.retention import backups_in
 from quorate.ops.exits import Failure
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.lineage import successor_id
 from quorate.router.shardmap import NodeInfo
@@ -30,7 +31,6 @@ from quorate.shards.snapshots.wire import SNAPSHOT_VERSION, Part, decode_rows
 from quorate.shards.store.directory import DirectoryRefused, StoreDirectory
 from quorate.shards.store.directory_lock import AlreadyLocked, DirectoryLock
 from quorate.shards.store.rocks import RocksStore
-from quorate.shards.system.state import LEVEL
 
 _PAUSE_S: Final = 0.01
 _GROUP_BYTES: Final = 4

@@ -10,7 +10,7 @@ from quorate.ops.common import DEFAULTS, Common, administer, changing, reading
 from quorate.ops.exits import notice
 from quorate.ops.output import Answer, Rows, write_result
 from quorate.ops.program import App
-from quorate.shards.system.state import LEVEL
+from quorate.primitives.levels import LEVEL
 
 app: Final = App("cluster", help="The cluster as a whole: switch on the features of a new release.")
 

@@ -21,9 +21,9 @@ from quorate.ops.nodes.hosts import host_of
 from quorate.ops.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.program import App
 from quorate.ops.values import show_seconds
+from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.certificates import Tls
-from quorate.shards.system.state import LEVEL_OF_CHANGES
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 

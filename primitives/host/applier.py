@@ -36,12 +36,7 @@ from quorate.primitives.host.layout import (
     after,
     host_prefix,
 )
-from quorate.primitives.host.levels import (
-    LEVEL_OF_HOLDS,
-    LEVEL_OF_LARGE_KEY_SPACES,
-    LEVEL_OF_SUCCESSION,
-    Levels,
-)
+from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.moves import FROZEN, Moves
 from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS, Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import DueTimer, Frozen, Slots
@@ -49,6 +44,7 @@ from quorate.primitives.host.tables import CacheBudget, Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_LARGE_KEY_SPACES, LEVEL_OF_SUCCESSION
 from quorate.primitives.limits import ANSWERS_STORED_MAX, ROWS_A_COMMAND_MAX, SESSIONS_A_GROUP_MAX
 from quorate.primitives.machine import Machine
 from quorate.primitives.records import (

@@ -24,8 +24,11 @@ from quorate.primitives.arguments import indefinite
 from quorate.primitives.codec import check_name, check_namespace, pack, unpack
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.host.layout import after
-from quorate.primitives.host.levels import LEVEL_OF_TRANSACTIONS
 from quorate.primitives.ids import CATALOG_ID, Revision, SlotId
+from quorate.primitives.levels import (
+    LEVEL_OF_REMAINS,
+    LEVEL_OF_TRANSACTIONS,
+)
 from quorate.primitives.limits import (
     ARGUMENT_BYTES_MAX,
     PAGE_BYTES_MAX,
@@ -49,7 +52,6 @@ alone → what all new ones of the type inherit. There are such rows from level 
 DELETING_WAITERS_MAX: Final = 256
 """Commands that wait for one deletion."""
 
-_LEVEL_OF_REMAINS: Final = 5
 _ROW: Final = struct.Struct(">QBH")
 """Revision of creation, type and partitions; the configuration follows."""
 _DELETING: Final = 0x8000
@@ -352,7 +354,7 @@ class CatalogMachine(Machine):
         if not found.partitions and not ctx.drain(found.revision):
             _forget(ctx, key, found.revision)
             remains = ctx.close(found.revision)
-            if remains and ctx.level >= _LEVEL_OF_REMAINS:
+            if remains and ctx.level >= LEVEL_OF_REMAINS:
                 ctx.table(REMAINS).put(bytes((found.type,)) + key, remains)
             return OK
         found = found._replace(deleting=True)

@@ -12,10 +12,10 @@ from quorate.primitives.host.draining import Draining
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import ATTENDED
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.transactions import Transactions
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
 from quorate.primitives.limits import BATCH_ANSWER_BYTES_MAX
 from quorate.primitives.records import (
     ANSWER_HEADER,

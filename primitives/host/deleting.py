@@ -32,10 +32,10 @@ from quorate.primitives.host.layout import (
     table_prefix,
     target_of,
 )
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.records import U64, WAITED, Delete, FinishDeletion, encode_answer
 
 RETRY_MS: Final = 1000

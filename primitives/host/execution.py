@@ -15,9 +15,9 @@ from quorate.primitives.host.comparing import Comparing
 from quorate.primitives.host.context import WAITER, HostContext
 from quorate.primitives.host.history import Histories
 from quorate.primitives.host.instances import Instance
-from quorate.primitives.host.levels import LEVEL
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.tables import Tables
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.machine import Machine, Result, RowsExceeded
 from quorate.primitives.records import ANSWER_HEADER, encode_answer
 

@@ -13,19 +13,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-LEVEL: Final = 9
-"""The highest level that this release knows."""
-LEVEL_OF_ENTRIES: Final = 5
-"""From this level on, entries carry it."""
-LEVEL_OF_SUCCESSION: Final = 6
-"""From this level on, a partitioned primitive goes on above all revisions of its deleted namesakes."""
-LEVEL_OF_TRANSACTIONS: Final = 7
-"""From this level on there are names that lie together, and transactions."""
-LEVEL_OF_HOLDS: Final = 8
-"""From this level on, a client keeps what it holds through moves of slots and until its promised time, and
-idle locks leave no rows."""
-LEVEL_OF_LARGE_KEY_SPACES: Final = 9
-"""From this level on, key spaces answer whole at any size, and their leases outlast a change of leaders."""
+from quorate.primitives.levels import (
+    LEVEL,
+    LEVEL_OF_ENTRIES,
+)
 
 
 class Levels:

@@ -24,7 +24,6 @@ from quorate.primitives.host.export import (
 from quorate.primitives.host.history import Histories
 from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import HostTable, after, host_prefix, table_prefix
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.host.sessions import Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import Frozen, Slots
 from quorate.primitives.host.staging import (
@@ -37,6 +36,7 @@ from quorate.primitives.host.staging import (
 )
 from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.position import REVISION_GAP
 from quorate.primitives.records import (
     U16,

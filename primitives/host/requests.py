@@ -11,7 +11,11 @@ from typing import Any, Final
 from quorate.primitives.arguments import indefinite
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
+from quorate.primitives.levels import (
+    LEVEL_MIN,
+    LEVEL_OF_HOLDS,
+    LEVEL_OF_TRANSACTIONS,
+)
 from quorate.primitives.limits import INT_MAX, PARTITIONS_MAX, REQUEST_BYTES_MAX
 from quorate.primitives.operations import (
     Body,
@@ -180,7 +184,7 @@ def _lies_together(args: list[Any]) -> bool:
 
 _LATER: Final = frozenset({
     key for key, operation in _COMMANDS.items()
-    if max(OPERATIONS[key >> 8].level, operation.level, operation.later_level) > 1
+    if max(OPERATIONS[key >> 8].level, operation.level, operation.later_level) > LEVEL_MIN
 } | {Type.CATALOG << 8 | CatalogOp.CREATE, Type.CATALOG << 8 | CatalogOp.DELETE})
 """The commands that may need more than the lowest level, numbered as in ``_COMMANDS``."""
 

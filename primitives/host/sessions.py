@@ -16,9 +16,9 @@ from typing import Final, NamedTuple
 from quorate.primitives.errors import Code
 from quorate.primitives.host.deduplication import DeduplicationTable, decode_dedup
 from quorate.primitives.host.layout import HostTable, after, host_prefix
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.host.tables import Rows, Sink, Tables
 from quorate.primitives.ids import GROUP_SLOT
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
 from quorate.primitives.records import U16, U64, Register
 

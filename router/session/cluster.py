@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, PermissionDenied, ProtocolError
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.succession import is_successor
 from quorate.router.connection import accept_welcome, decode_refused, decode_welcome
 from quorate.router.frames import FrameKind, malformed

@@ -11,11 +11,12 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorate.primitives.errors import BadPosition, Code, Compacted, Deleted, Overloaded, QuorateError
+from quorate.primitives.events import EventKind
 from quorate.primitives.ids import GroupId, NodeId, Revision
 from quorate.primitives.position import WHOLE, Position, revision_of
 from quorate.primitives.records import Answer
 from quorate.primitives.reference import Reference
-from quorate.primitives.watch import BUFFER_BYTES, EventKind, StreamEvent
+from quorate.primitives.watch import BUFFER_BYTES, StreamEvent
 from quorate.router.frames import FrameKind, encode_control
 from quorate.router.session.calls import Call, CallKind, error_of
 from quorate.router.session.connections import Connections

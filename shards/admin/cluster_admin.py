@@ -15,6 +15,7 @@ from typing import Any, Final
 from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES
 from quorate.shards.admin.outcome import Outcome, Refusal
 from quorate.shards.admin.outcome import check_types as _check
 from quorate.shards.admin.user_admin import AccessAdministration
@@ -32,17 +33,7 @@ from quorate.shards.system.records import (
     member_record,
     setting_record,
 )
-from quorate.shards.system.state import (
-    LEVEL,
-    LEVEL_OF_ACCESS,
-    LEVEL_OF_CHANGES,
-    NODE_STATES,
-    ClusterState,
-    Member,
-    NodeState,
-    ReplicaRole,
-    Setting,
-)
+from quorate.shards.system.state import NODE_STATES, ClusterState, Member, NodeState, ReplicaRole, Setting
 
 PLANNED_STEPS_MAX: Final = 1000
 """Steps of a plan that is only shown."""

@@ -14,6 +14,7 @@ from typing import Any, Final
 from quorate.primitives.codec import check_name, check_namespace
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.requests import NAMES
+from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.records import Type
 from quorate.primitives.together import KEY, SEPARATOR, split_name
 from quorate.shards.admin.outcome import Outcome, Refusal, check_types
@@ -36,7 +37,7 @@ from quorate.shards.system.records import (
     token_record,
     user_record,
 )
-from quorate.shards.system.state import LEVEL_OF_ACCESS, ClusterState
+from quorate.shards.system.state import ClusterState
 
 TOKENS_MAX: Final = 10_000
 USERS_MAX: Final = 10_000

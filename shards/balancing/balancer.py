@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.shards.balancing.planner import plan_members
 from quorate.shards.balancing.reports import Reporter, decode_report
 from quorate.shards.balancing.slots import SlotPlanner
@@ -20,7 +21,7 @@ from quorate.shards.ports.effects import Priority
 from quorate.shards.ports.requests import NodePart, SendRequest, SendToPeer
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.state import LEVEL_OF_CHANGES, ClusterState, Setting
+from quorate.shards.system.state import ClusterState, Setting
 
 REST_MS: Final = 30_000
 """Interval between plans while the cluster is as it should be."""

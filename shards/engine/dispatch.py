@@ -9,6 +9,9 @@ from typing import Any, Final
 from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.levels import (
+    LEVEL_OF_CHANGES,
+)
 from quorate.primitives.limits import KEEPALIVE_LEASES_MAX
 from quorate.primitives.records import (
     REGISTER_RECORD,
@@ -191,7 +194,7 @@ class Dispatch:
                 self._access.keepalive(guard, group, session_id)
         passed: dict[NodeId, list[list[int]]] = {}
         # Before any slot can move, other nodes may know only the old form.
-        items = 4 if self._cluster.state is not None and self._cluster.state.level >= 2 else 2
+        items = 4 if self._cluster.state is not None and self._cluster.state.level >= LEVEL_OF_CHANGES else 2
         for group, *registration in asked:
             question = LeaseCheck(self._node, connection, number, session_id, *registration)
             if not self._routing.confirm_lease(now_ms, group, question):

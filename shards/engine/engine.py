@@ -15,6 +15,7 @@ from typing import Any, Final
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.host.levels import Levels as GroupLevels
 from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo, ShardMap
@@ -69,7 +70,7 @@ from quorate.shards.store.store_writer import StoreWriter
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.placement import Founding, Placement
-from quorate.shards.system.state import LEVEL_MIN, ClusterState
+from quorate.shards.system.state import ClusterState
 from quorate.shards.telemetry.counts import Counts
 from quorate.shards.telemetry.journal import Journal
 from quorate.shards.watches.node_watches import NodeWatches

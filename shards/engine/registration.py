@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.requests import NodePart, SendRequest
@@ -15,7 +16,6 @@ from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.node_labels import Labels, whole_labels
 from quorate.shards.system.placement import LEVEL_UNKNOWN, Founding
 from quorate.shards.system.records import found_record, member_record, node_record
-from quorate.shards.system.state import LEVEL_MIN, LEVEL_OF_CHANGES
 
 REGISTER_RETRY_TICKS: Final = 10
 """Interval at which this node proposes its records for group 0 until they are applied."""

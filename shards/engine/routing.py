@@ -6,6 +6,7 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.records import decode_query, encode_answer, is_follower_read
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.group.groups import Groups
@@ -17,7 +18,6 @@ from quorate.shards.messages.wire import encode_traces_section
 from quorate.shards.ports.effects import Priority
 from quorate.shards.ports.requests import NodePart, Origin
 from quorate.shards.system.known_cluster import KnownCluster
-from quorate.shards.system.state import LEVEL_OF_ACCESS
 from quorate.shards.telemetry.traces import encode_contexts
 
 _NOT_LEADER: Final = encode_answer(Code.NOT_LEADER, 0)

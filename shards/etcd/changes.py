@@ -10,8 +10,9 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.etcd_reading import removed_range
 from quorate.primitives.etcd_steps import END, HEAD, PUT_PART, REMOVED_PART, EtcdEntry, EtcdRange
+from quorate.primitives.events import EventKind
 from quorate.primitives.kv_versions import RANGE_REMOVED
-from quorate.primitives.watch import PROGRESS, EventKind, StreamEvent
+from quorate.primitives.watch import PROGRESS, StreamEvent
 from quorate.shards.etcd.translation import encode_entry
 from quorate.shards.etcd.varints import varint
 

@@ -15,6 +15,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS, check_level, command, query
 from quorate.primitives.ids import PrimitiveId
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN, SHARED_FRAME_BYTES_MAX
 from quorate.primitives.operations import Operation, Refused
 from quorate.primitives.own_machine import MachineMachine
@@ -34,7 +35,6 @@ from quorate.primitives.registry import machines
 from quorate.primitives.transaction_records import PartKind, as_command, decode_parts, obstacle
 from quorate.router.slots import partition_of_key, slot_of_name
 from quorate.shards.system.quotas import MAKES_ROOM, Over
-from quorate.shards.system.state import LEVEL
 
 MACHINE_TYPE: Final[int] = MachineMachine.TYPE
 """Each command is compared with it, and looking up the class would take longer."""

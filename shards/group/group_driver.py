@@ -12,8 +12,9 @@ from collections.abc import Container, Sequence
 from typing import Final
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES, Levels
+from quorate.primitives.host.levels import Levels
 from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.records import (
     FIXED_REVISIONS,
     Expire,

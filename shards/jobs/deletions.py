@@ -12,8 +12,8 @@ from collections import deque
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.levels import LEVEL_OF_SUCCESSION
 from quorate.primitives.ids import GroupId, PrimitiveId, Revision
+from quorate.primitives.levels import LEVEL_OF_SUCCESSION
 from quorate.primitives.records import (
     Delete,
     FinishDeletion,

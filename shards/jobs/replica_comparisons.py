@@ -17,6 +17,9 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.levels import (
+    LEVEL_OF_WINDOWS,
+)
 from quorate.primitives.records import Marker, encode_marker
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.hashing import PACED, Nonce, StateHash
@@ -29,8 +32,6 @@ from quorate.shards.system.levels import Levels
 WINDOW_ROWS: Final = 20_000
 WINDOW_BYTES: Final = 16 << 20
 """A window ends at the first of these two limits."""
-LEVEL_OF_WINDOWS: Final = 5
-"""Releases that know this level hash windows."""
 LOOKED_AT_A_TICK: Final = 64
 """Groups that a tick looks at, at most."""
 TURN_MS: Final = 1000

@@ -12,6 +12,9 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.levels import (
+    LEVEL_OF_WITHDRAWALS,
+)
 from quorate.primitives.records import ANSWER_HEADER, U32
 from quorate.router.frames import FrameKind, encode_control
 from quorate.shards.messages.outbox import Outbox
@@ -22,8 +25,6 @@ from quorate.shards.system.levels import Levels
 
 CONNECTION_BITS: Final = 30
 """Bits of a connection's number within one boot. The bits above identify the boot."""
-LEVEL_OF_WITHDRAWALS: Final = 5
-"""Nodes that know this level understand that a connection's requests are withdrawn."""
 
 
 class Forwarding:

@@ -19,6 +19,9 @@ import trio
 
 from quorate.primitives.errors import MachineMissing
 from quorate.primitives.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.levels import (
+    LEVEL_OF_CHANGES,
+)
 from quorate.primitives.machine_loading import BadMachine, known_versions, load
 from quorate.router.addresses import numeric_address
 from quorate.router.certificates import Credentials
@@ -493,7 +496,7 @@ async def _leave(driver: Driver, gateways: Sequence[Gateway], scope: trio.Cancel
 def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: Engine) -> Started:
     addresses = {name: address_text(address) for name, address in config.cluster.items()}
     state = engine.cluster
-    if founding is not None and state is not None and (state.level >= 2 or set(addresses) == {config.name}):
+    if founding is not None and state is not None and (state.level >= LEVEL_OF_CHANGES or set(addresses) == {config.name}):
         # The list of founders has done its work. Group 0 knows the nodes.
         listed = {info.name: info.peer_address for info in state.shard_map.nodes.values()} | addresses
         addresses = {name: listed.get(name, "") for name in founding}

@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.records import (
     Expire,
     Move,
@@ -42,7 +43,7 @@ from quorate.shards.system.records import (
     setting_record,
     state_query,
 )
-from quorate.shards.system.state import LEVEL, ClusterState, NodeState, Setting
+from quorate.shards.system.state import ClusterState, NodeState, Setting
 
 Rows = Iterable[tuple[bytes, bytes]]
 

@@ -11,6 +11,9 @@ from typing import Any, Final, NamedTuple
 from quorate.primitives.codec import pack
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.levels import (
+    LEVEL_OF_CHANGES,
+)
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.peers.handshake import Hello, Refusal, RefusalCode, decode_items
@@ -73,7 +76,7 @@ def objection_to_joining(state: ClusterState | None, theirs: Hello) -> Refusal |
     """Why the cluster cannot admit a node now, or None. Group 0 checks the name and the store."""
     if state is None:
         return Refusal(RefusalCode.DISCONNECT, "the cluster has not formed yet")
-    if state.level < 2:
+    if state.level < LEVEL_OF_CHANGES:
         return Refusal(
             RefusalCode.STOP,
             f"the cluster cannot admit nodes at level {state.level}: run `quorate cluster upgrade` first",

@@ -25,6 +25,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from quorate.shards.ports.store import StoreDamaged
 from quorate.shards.store.directory_lock import AlreadyLocked, DirectoryLock
 from quorate.shards.store.small_file import (
@@ -34,7 +35,6 @@ from quorate.shards.store.small_file import (
     sync_directory,
     write_small_file,
 )
-from quorate.shards.system.state import LEVEL, LEVEL_MIN
 
 FORMAT_VERSION: Final = 4
 """Version of everything in the directory. The feature level tells releases apart from this version on, so a

@@ -9,7 +9,8 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from quorate.primitives.ids import NodeId
-from quorate.shards.system.state import LEVEL, LEVEL_MIN, ClusterState, NodeState
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
+from quorate.shards.system.state import ClusterState, NodeState
 
 
 class Levels(NamedTuple):

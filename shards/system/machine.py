@@ -11,8 +11,14 @@ from typing import Any, ClassVar, Final, NamedTuple
 
 from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code
-from quorate.primitives.host.levels import LEVEL_OF_ENTRIES
 from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import (
+    LEVEL,
+    LEVEL_MIN,
+    LEVEL_OF_ACCESS,
+    LEVEL_OF_CHANGES,
+    LEVEL_OF_ENTRIES,
+)
 from quorate.primitives.machine import OK, Context, Machine, Result, TableView, View
 from quorate.primitives.records import U32, U64, Type
 from quorate.raftgroup.types import ReplicaId
@@ -21,9 +27,6 @@ from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
 from quorate.shards.system.access import AccessKind, expiries, read_access, row_key, user_of_token
 from quorate.shards.system.records import SystemOp, node_row, slots_to_move
 from quorate.shards.system.state import (
-    LEVEL,
-    LEVEL_MIN,
-    LEVEL_OF_ACCESS,
     REPLICAS_DEFAULT,
     ClusterState,
     Member,
@@ -126,7 +129,7 @@ class SystemMachine(Machine):
             return self._level(ctx, facts, args[0])
         if op == SystemOp.RECOVER:
             return self._recover(ctx, facts, args, body)
-        if facts.level < 2:
+        if facts.level < LEVEL_OF_CHANGES:
             return _refused("the cluster's level is 1: run `quorate cluster upgrade` first")
         if op == SystemOp.ADMIT:
             return self._admit(ctx, facts, args, body)

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.machine import Machine
 from quorate.primitives.registry import machines
 from quorate.raftgroup.types import HardState, Index, Membership, ReplicaId
@@ -16,7 +17,7 @@ from quorate.shards.ports.store import ReplicaIdentity, StoredReplica
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.machine import SystemMachine
 from quorate.shards.system.records import state_query
-from quorate.shards.system.state import LEVEL_MIN, ClusterState
+from quorate.shards.system.state import ClusterState
 
 LEVEL_UNKNOWN: Final = 0
 """The level of founders that have not all connected to this node."""

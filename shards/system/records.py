@@ -12,6 +12,9 @@ from typing import Any, Final
 
 from quorate.primitives.codec import pack
 from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId, PrimitiveId, Revision
+from quorate.primitives.levels import (
+    LEVEL_MIN,
+)
 from quorate.primitives.records import Internal, Query, Read, Type, encode_internal
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.system.access import (
@@ -77,11 +80,11 @@ def node_row(node: NodeInfo) -> list[Any]:
 
 def found_record(
     cluster_id: bytes, salt: bytes, groups: int, replicas: int, nodes: list[NodeInfo], *, together: bool,
-    level: int = 1,
+    level: int = LEVEL_MIN,
 ) -> bytes:
     """Encodes the record that founds a cluster, with ``groups`` data groups of ``replicas`` replicas each."""
     rows = [node_row(node) for node in nodes]
-    extra: list[Any] = [together, level] if level > 1 else [True] if together else []
+    extra: list[Any] = [together, level] if level > LEVEL_MIN else [True] if together else []
     return _record(SystemOp.FOUND, [cluster_id, salt, groups, replicas, *extra], pack(rows))
 
 

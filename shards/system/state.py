@@ -9,23 +9,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.host.levels import LEVEL as HIGHEST_LEVEL
 from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.levels import (
+    LEVEL_MIN,
+)
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import ShardMap
 from quorate.shards.system.access import NO_ACCESS, Access
 
-LEVEL_MIN: Final = 1
-"""The level of clusters founded by the release before levels existed."""
-LEVEL: Final = HIGHEST_LEVEL
-"""The highest level that this release knows. Level 2 added changes of members and moves of slots, level 3 the
-commands and types of primitives whose description says so, level 4 users with their rights. From level 5 on,
-log entries carry their level. Level 6 added key spaces for etcd's clients, level 7 transactions, and what
-task tools need of work queues and maps. Level 8 changed how long sessions keep what they hold."""
-LEVEL_OF_CHANGES: Final = 2
-"""From this level on, members change and slots move."""
-LEVEL_OF_ACCESS: Final = 4
-"""From this level on there are users, and all nodes check their rights."""
 REPLICAS_DEFAULT: Final = 3
 """Replicas of each group, unless the cluster has another setting."""
 SYSTEM_VOTERS_MAX: Final = 5

@@ -15,11 +15,11 @@ import trio
 from quorate import Client, QuorateError, SessionLost, UpgradeNeeded
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES, OPERATIONS
+from quorate.primitives.levels import LEVEL_MIN
 from quorate.primitives.operations import Operation
 from quorate.primitives.own_machine import MachineMachine
 from quorate.primitives.records import Type, encode_answer
 from quorate.primitives.reference import Reference
-from quorate.shards.system.state import LEVEL_MIN
 from tests.compat.any_arguments import Arguments
 from tests.helpers.waiting import GUARD_S
 

@@ -16,7 +16,7 @@ from quorate.bench.holding.holders import Holders
 from quorate.bench.nodes.cluster import NAMES
 from quorate.bench.nodes.process import NodeProcess
 from quorate.primitives.errors import QuorateError, UpgradeNeeded
-from quorate.shards.system.state import LEVEL, LEVEL_MIN
+from quorate.primitives.levels import LEVEL, LEVEL_MIN
 from tests.compat.former import LEVELS
 from tests.compat.test_former_release import use_every_handle
 from tests.helpers.chance import SEED

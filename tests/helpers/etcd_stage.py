@@ -19,9 +19,10 @@ from quorate.primitives.etcd_steps import (
     EtcdRange,
     Refusal,
 )
+from quorate.primitives.events import EventKind
 from quorate.primitives.kv_versions import RANGE_REMOVED
 from quorate.primitives.records import U32
-from quorate.primitives.watch import EventKind, StreamEvent
+from quorate.primitives.watch import StreamEvent
 from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.feed import Feed
 from quorate.shards.etcd.messages import Message, decode, encode

@@ -8,11 +8,12 @@ from types import TracebackType
 import trio
 
 from quorate.primitives.errors import Compacted, Deleted
+from quorate.primitives.events import EventKind
 from quorate.primitives.host.history import EVENT_ID, Event, History, value_of
 from quorate.primitives.ids import PrimitiveId
 from quorate.primitives.position import NUMBER_BITS, WHOLE, Position, mark_of
 from quorate.primitives.reference import Reference
-from quorate.primitives.watch import PROGRESS, EventKind, StreamEvent
+from quorate.primitives.watch import PROGRESS, StreamEvent
 from tests.helpers.local_group import Group, slot_of
 
 CLUSTER_ID = b"cluster-of-tests"

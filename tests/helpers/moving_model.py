@@ -11,8 +11,8 @@ from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.ids import GROUP_SLOT, GroupId, Revision
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX
 from quorate.primitives.position import REVISION_GAP
 from quorate.primitives.records import (

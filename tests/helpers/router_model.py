@@ -12,8 +12,8 @@ from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import decode_found, lookup_id_query
-from quorate.primitives.host.levels import LEVEL
 from quorate.primitives.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.records import (
     U32,
     BadRecord,

@@ -24,9 +24,9 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host import applier
 from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.deleting import Deleting
-from quorate.primitives.host.levels import LEVEL
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.timers import Timers
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.lock_machine import LockMachine, Locks
 from quorate.primitives.machine import OK, Context, Result, View
 from quorate.primitives.queue_machine import QueueMachine

@@ -41,6 +41,7 @@ from quorate.primitives.etcd_steps import (
     encode_transaction,
     rest_of,
 )
+from quorate.primitives.events import EventKind
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.history import EVENT_OVERHEAD_BYTES, history_prefix, read_event
 from quorate.primitives.host.layout import table_prefix
@@ -48,7 +49,6 @@ from quorate.primitives.ids import CATALOG_ID
 from quorate.primitives.kv_versions import RANGE_REMOVED
 from quorate.primitives.pages import decode_page as decode_rows
 from quorate.primitives.records import U64, Answer, Type
-from quorate.primitives.watch import EventKind
 from tests.helpers.local_group import Group
 
 ALL = b"\0"

@@ -15,10 +15,10 @@ from quorate.primitives.limits import (
     INT_MIN,
     KEY_BYTES_MAX,
     PAGE_BYTES_MAX,
+    PUT_MANY_MAX,
     TTL_MS_MAX,
     VALUE_BYTES_MAX,
 )
-from quorate.primitives.many import PUT_MANY_MAX
 from quorate.primitives.map_machine import Flag, MapMachine, Op, QueryOp
 from quorate.primitives.pages import decode_page, decode_series
 from quorate.primitives.records import Answer

@@ -12,13 +12,13 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from quorate.primitives.election import Election
 from quorate.primitives.entries import SLICE_BOUND
 from quorate.primitives.errors import Code, Retry, SessionClosing, SessionLost
+from quorate.primitives.events import EventKind
+from quorate.primitives.limits import PUT_MANY_MAX
 from quorate.primitives.lock import Lock
-from quorate.primitives.many import PUT_MANY_MAX
 from quorate.primitives.map import Entry, Map
 from quorate.primitives.map_machine import Flag, MapMachine, Op, QueryOp
 from quorate.primitives.pages import decode_page
 from quorate.primitives.queue import Queue
-from quorate.primitives.watch import EventKind
 from tests.helpers.local_group import Group, OnePrimitive, Session
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

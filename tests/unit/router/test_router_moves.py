@@ -14,8 +14,8 @@ from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import Code, SessionLost
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.ids import GROUP_SLOT, GroupId
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.lock_machine import Op as LockOp
 from quorate.primitives.lock_machine import QueryOp as LockQuery
 from quorate.primitives.map_machine import Op as MapOp

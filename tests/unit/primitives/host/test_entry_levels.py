@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.host.levels import LEVEL_OF_ENTRIES, Levels
+from quorate.primitives.host.levels import Levels
 from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_ENTRIES
 from quorate.primitives.map import Map
 from quorate.primitives.records import (
     Marker,
@@ -18,7 +19,6 @@ from quorate.primitives.records import (
 )
 from quorate.primitives.registry import machines
 from quorate.shards.system.records import level_record
-from quorate.shards.system.state import LEVEL_MIN
 from tests.helpers.local_group import MemoryRows
 from tests.unit.primitives.host.test_moves_applied import hand_over
 from tests.unit.shards.system.test_cluster_state import Cluster

@@ -13,8 +13,9 @@ from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.draining import CHECK_MS, TIMEOUTS_WAITED
 from quorate.primitives.host.idling import NAMES_A_SLICE
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS, Levels
+from quorate.primitives.host.levels import Levels
 from quorate.primitives.ids import CATALOG_ID, GroupId, PrimitiveId
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.limits import HISTORY_AGE_MS, LOCK_IDLE_MS, LOOK_MS
 from quorate.primitives.records import U64, Answer, Marker, SessionOp, Type, encode_entry, encode_marker
 from tests.helpers.local_group import EPOCH, SLOTS_HERE, Group, Session, create

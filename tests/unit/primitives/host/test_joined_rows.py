@@ -11,8 +11,8 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.host.levels import LEVEL_OF_HOLDS
 from quorate.primitives.ids import CATALOG_ID, PrimitiveId
+from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.lock_machine import LockMachine
 from quorate.primitives.lock_machine import Op as LockOp
 from quorate.primitives.lock_machine import QueryOp as LockQuery

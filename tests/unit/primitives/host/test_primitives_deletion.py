@@ -8,6 +8,7 @@ from quorate.primitives.codec import encode_key
 from quorate.primitives.counter import Counter
 from quorate.primitives.election import Election
 from quorate.primitives.errors import Code
+from quorate.primitives.events import EventKind
 from quorate.primitives.host.catalog import DELETING_WAITERS_MAX, CatalogOp, decode_found, decode_listed
 from quorate.primitives.host.deleting import RETRY_MS
 from quorate.primitives.host.layout import HOST_ID, TARGET, HostTable, host_prefix
@@ -25,7 +26,6 @@ from quorate.primitives.records import (
     encode_finish_deletion,
     encode_open,
 )
-from quorate.primitives.watch import EventKind
 from tests.helpers.local_group import Group, Session, create, slot_of
 
 PUT, GET = 1, 1

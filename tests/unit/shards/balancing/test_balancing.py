@@ -10,6 +10,7 @@ from collections.abc import Mapping
 import pytest
 
 from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.levels import LEVEL
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.ring import rebalance
 from quorate.router.shardmap import NodeInfo, ShardMap
@@ -17,14 +18,7 @@ from quorate.shards.balancing.planner import place_new_group, plan
 from quorate.shards.balancing.preview import carried_out, whole_plan
 from quorate.shards.balancing.steps import Limits, Observations, Step, voters_sum
 from quorate.shards.system.machine import place
-from quorate.shards.system.state import (
-    LEVEL,
-    ClusterState,
-    Member,
-    NodeState,
-    PlacedReplica,
-    ReplicaRole,
-)
+from quorate.shards.system.state import ClusterState, Member, NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.chance import TIMES
 
 CALM = Observations({}, None, {})

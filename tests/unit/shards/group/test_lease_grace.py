@@ -9,9 +9,9 @@ import pytest
 from quorate.primitives import etcd_machine, kv_machine
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.host.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.ids import CATALOG_ID, NodeId, PrimitiveId, SlotId
 from quorate.primitives.lease_grace import FINDING_MS, GRACE_MS_MAX, GRACES_MAX
+from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.records import (
     U64,
     Answer,

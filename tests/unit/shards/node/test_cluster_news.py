@@ -6,9 +6,10 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.shards.node.cluster_news import QUESTION
 from quorate.shards.system.records import level_record, switch_record
-from quorate.shards.system.state import LEVEL_OF_ACCESS, SYSTEM_VOTERS_MAX
+from quorate.shards.system.state import SYSTEM_VOTERS_MAX
 from tests.helpers.by_members import Growing
 from tests.helpers.by_snapshot import Engines
 

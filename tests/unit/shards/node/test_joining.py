@@ -14,7 +14,7 @@ import trio
 from structlog.testing import capture_logs
 
 import quorate
-from quorate.shards.system.state import LEVEL
+from quorate.primitives.levels import LEVEL
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
 from tests.unit.shards.node.test_replica import members

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.levels import LEVEL
 from quorate.shards.messages.checksum import crc32c
 from quorate.shards.ports.store import StoreDamaged
 from quorate.shards.store.directory import (
@@ -31,7 +32,6 @@ from quorate.shards.store.small_file import (
     sync_directory,
     write_small_file,
 )
-from quorate.shards.system.state import LEVEL
 
 HOLDER = """
 import sys

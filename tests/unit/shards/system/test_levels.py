@@ -9,11 +9,12 @@ import pytest
 
 from quorate.primitives.codec import pack
 from quorate.primitives.ids import SLOTS, NodeId
+from quorate.primitives.levels import LEVEL
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import PEER_VERSION, Hello, Purpose, decode_hello, encode_hello
 from quorate.shards.system.levels import FORMER_LEVELS, OWN_LEVELS, Levels, obstacle_to_level
-from quorate.shards.system.state import LEVEL, Member, NodeState
+from quorate.shards.system.state import Member, NodeState
 
 HELLO = Hello(
     PEER_VERSION, Purpose.CARRY, "n1", "n2", bytes(16), bytes(16), bytes(16), Levels(1, 7), 3

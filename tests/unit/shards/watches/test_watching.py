@@ -6,11 +6,11 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code, ProtocolError
+from quorate.primitives.events import EventKind
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.history import EVENT_ID, HistoryLimits
 from quorate.primitives.map_machine import MapMachine, Op
 from quorate.primitives.records import encode_answer
-from quorate.primitives.watch import EventKind
 from quorate.router.frames import FrameKind
 from quorate.router.watchframes import EVENT_OVERHEAD_BYTES, WatchFlag
 from quorate.shards.ports.requests import NodePart, Origin

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
+from quorate.primitives.events import EventKind
 from quorate.primitives.ids import PrimitiveId, Revision
 from quorate.primitives.map_machine import MapMachine
 from quorate.primitives.records import Open, encode_answer, encode_open
-from quorate.primitives.watch import EventKind
 from quorate.router.watchframes import WatchFlag
 from tests.helpers.watch_stage import Stage, number
 

@@ -1,0 +1,20 @@
+"""The kinds of events that state machines emit and watches deliver."""
+
+from __future__ import annotations
+
+from typing import Final
+
+
+class EventKind:
+    """Kinds of events, in histories and on the wire. Never renumber. A machine's own kinds start at 16."""
+
+    PUT: Final = 1
+    """A key has a new value."""
+    REMOVED: Final = 2
+    """A key was removed by a command."""
+    EXPIRED: Final = 3
+    """A key's time to live ended, or the session that it was bound to."""
+    CLEARED: Final = 4
+    """All keys were removed at once; the event names none."""
+    DELETED: Final = 5
+    """The primitive itself was deleted. This is its last event."""

@@ -1,0 +1,57 @@
+"""Each feature that came after the first release, and the level of the cluster from which it exists.
+
+Never change a number: logs, stores and other releases rely on it. A new feature gets a line here, with a
+level above that of the last release. ``host/levels.py`` finds the level at which an entry is applied.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+LEVEL_MIN: Final = 1
+"""The first release."""
+
+LEVEL_OF_CHANGES: Final = 2
+"""Members change, and slots move."""
+
+LEVEL_OF_MORE_TYPES: Final = 3
+"""All types beyond the first eight, except ``etcd``."""
+LEVEL_OF_LOCK_DELAYS: Final = 3
+"""A lock can stay closed for a time after its holder's session has expired."""
+LEVEL_OF_MACHINES: Final = 3
+"""Nodes host users' own state machines, and compare their digests."""
+
+LEVEL_OF_ACCESS: Final = 4
+"""There are users, and all nodes check their rights."""
+LEVEL_OF_TRACES: Final = 4
+"""Nodes pass the context of a trace to each other."""
+
+LEVEL_OF_ENTRIES: Final = 5
+"""Log entries carry their level."""
+LEVEL_OF_REMAINS: Final = 5
+"""A catalog tracks the partitions that a deletion has left."""
+LEVEL_OF_LOSSES: Final = 5
+"""Work queues count lost attempts separately from failed ones."""
+LEVEL_OF_WINDOWS: Final = 5
+"""Replicas compare their state window by window."""
+LEVEL_OF_WITHDRAWALS: Final = 5
+"""A node can withdraw the requests that it forwarded for a connection."""
+
+LEVEL_OF_ETCD: Final = 6
+"""Key spaces for etcd's clients."""
+LEVEL_OF_SUCCESSION: Final = 6
+"""A partitioned primitive continues above all revisions of deleted primitives with its name."""
+
+LEVEL_OF_TRANSACTIONS: Final = 7
+"""Names that lie together, and transactions."""
+LEVEL_OF_TASK_TOOLS: Final = 7
+"""The operations of work queues and maps that Celery, APScheduler and Django need."""
+
+LEVEL_OF_HOLDS: Final = 8
+"""A client keeps what it holds when slots move, and until its promised time. Idle locks leave no rows."""
+
+LEVEL_OF_LARGE_KEY_SPACES: Final = 9
+"""Key spaces give whole answers at any size, and their leases outlast a leader change."""
+
+LEVEL: Final = 9
+"""The highest level that this release knows."""
