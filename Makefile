@@ -12,7 +12,7 @@
 #   make wheel                        build the compiled wheel for production, in dist/; needs a C compiler
 #   make fast                         install that wheel in .venv-fast
 #   make test-fast                    those of `make test` that run on the compiled wheel; takes ARGS, too
-#   make generated                    write anew what follows from the sources, such as docs/api.md
+#   make generated                    regenerate the files that have "generated" in their names
 
 .DELETE_ON_ERROR:
 .SUFFIXES:
@@ -120,7 +120,8 @@ lint: install-dev
 generated: install-dev
 	$(BIN)/python -m quorate.router.client.openers_writer
 	$(BIN)/python -m quorate.router.blocking.generator
-	$(BIN)/python docs/api.py
+	$(BIN)/python docs/tools/api.py
+	$(BIN)/python -m tests.docs.protocol_vectors
 
 install: $(VENV)/.installed
 install-dev: $(VENV)/.installed-dev

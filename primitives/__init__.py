@@ -1,1 +1,11 @@
-"""Replicated objects: their state machines and their client handles, one file each, and what they share."""
+"""The types of primitives, and what they share.
+
+- ``types/NAME/``: one folder for each type. Files named ``machine*.py`` are replicated: they run in every
+  replica. Files named ``handle*.py`` run in the client
+- ``replicated/``: what the state machines share
+- ``handles/``: what the handles share
+- ``wire/``: the formats and limits that both sides use
+- ``host/``: runs the state machines of a Raft group
+- ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a level
+- ``errors.py``: the errors that users see; ``public.py``: names classes as users import them
+"""

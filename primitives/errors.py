@@ -11,6 +11,8 @@ import re
 from enum import StrEnum
 from typing import ClassVar, Final
 
+from quorate.primitives.public import publish
+
 
 class InvariantViolation(BaseException):
     """The state is inconsistent. Never catch it: the node must stop before it damages data."""
@@ -238,3 +240,10 @@ ERRORS: Final[dict[int, type[QuorateError]]] = {
     Code.FORGOTTEN: ProtocolError,
 }
 """The exception for each code. Its message is the answer's result, decoded as UTF-8."""
+
+
+publish(
+    BadPosition, ClientClosed, CommandRefused, Compacted, ConfigMismatch, Deleted, DiskFull, OutcomeUnknown,
+    OverflowRefused, Overloaded, PermissionDenied, ProtocolError, QuorateError, QuotaExceeded, Retry,
+    SessionClosing, SessionLost, TooLarge, TypeMismatch, Unavailable, UpgradeNeeded, WatchOverflow,
+)

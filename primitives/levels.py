@@ -29,7 +29,7 @@ LEVEL_OF_TRACES: Final = 4
 LEVEL_OF_ENTRIES: Final = 5
 """Log entries carry their level."""
 LEVEL_OF_REMAINS: Final = 5
-"""A catalog tracks the partitions that a deletion has left."""
+"""A catalog keeps what a deleted primitive passes on to the next one with its name."""
 LEVEL_OF_LOSSES: Final = 5
 """Work queues count lost attempts separately from failed ones."""
 LEVEL_OF_WINDOWS: Final = 5

@@ -10,13 +10,13 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 if TYPE_CHECKING:
-    from quorate.primitives.handle import Handle
-    from quorate.primitives.machine import Machine
+    from quorate.primitives.handles.handle import Handle
+    from quorate.primitives.replicated.machine import Machine
 
 
 class PrimitiveType(NamedTuple):
-    """A type called ``high_water`` has the handle ``HighWater`` in ``high_water.py`` and the state machine
-    ``HighWaterMachine`` in ``high_water_machine.py``."""
+    """A type called ``high_water`` has the handle ``HighWater`` in ``types/high_water/handle.py``, and the
+    state machine ``HighWaterMachine`` in ``machine.py`` beside it."""
 
     name: str
     """Also the name of its opener on a client and of its command group."""
@@ -26,8 +26,6 @@ class PrimitiveType(NamedTuple):
     """What ``quorate`` exports of the handle's module besides the handle."""
     command: str = ""
     """The name of its command group, if it is not the type's."""
-    file: str = ""
-    """The handle's module, if it is not called like the type."""
 
     @property
     def handle(self) -> str:
@@ -36,13 +34,19 @@ class PrimitiveType(NamedTuple):
 
     @property
     def commands(self) -> str:
-        """The name of its command group, and with underscores of the module in ``ops/commands``."""
+        """The name of its command group, and with underscores of the module in
+        ``ops/commands/data/types``."""
         return self.command or self.name.replace("_", "-")
 
     @property
     def module(self) -> str:
-        """The handle's module; the machine's has ``_machine`` after it."""
-        return f"quorate.primitives.{self.file or self.name}"
+        """The handle's module."""
+        return f"quorate.primitives.types.{self.name}.handle"
+
+    @property
+    def machine_module(self) -> str:
+        """The state machine's module."""
+        return f"quorate.primitives.types.{self.name}.machine"
 
 
 TYPES: Final = (
@@ -85,7 +89,7 @@ TYPES: Final = (
     ),
     PrimitiveType(
         "machine", "Machines: state machines of your own.",
-        ("StateMachine", "StateTable", "command", "query"), file="own",
+        ("StateMachine", "StateTable", "command", "query"),
     ),
     PrimitiveType("tree", "Trees: values by path.", ("HasChildren", "NoParent")),
     PrimitiveType(
@@ -112,7 +116,7 @@ def machines() -> dict[int, Machine]:
 
     built: dict[int, Machine] = {CatalogMachine.TYPE: CatalogMachine()}
     for found in TYPES:
-        module = import_module(f"{found.module}_machine")
+        module = import_module(found.machine_module)
         machine = cast("Machine", getattr(module, f"{found.handle}Machine")())
         built[machine.TYPE] = machine
     return built
@@ -130,6 +134,6 @@ def handle(name: str) -> type[Handle]:
 @cache
 def names() -> dict[int, str]:
     """Names of the types by their numbers."""
-    from quorate.primitives.records import Type
+    from quorate.primitives.wire.records import Type
 
     return {number: machine.NAME for number, machine in machines().items() if number > Type.SYSTEM}

@@ -1,6 +1,6 @@
 """``python -m quorate`` is the command line."""
 
-from quorate.ops.main import main
+from quorate.ops.cli.main import main
 
 if __name__ == "__main__":
     main()

@@ -15,7 +15,7 @@ from importlib import import_module as _import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from quorate.router.blocking.client import connect as connect
-from quorate.router.blocking.handles import *  # noqa: F403
+from quorate.router.blocking.handles_generated import *  # noqa: F403
 
 if TYPE_CHECKING:
     from quorate.ops.nodes.blocking_replica import Replica as Replica

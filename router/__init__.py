@@ -2,10 +2,9 @@
 
 - ``client/`` and ``session/``: the client on trio and asyncio, and its session without input or output
 - ``blocking/``: the client for threads
-- ``frames.py``, ``watchframes.py``, ``connection.py``: the client protocol
+- ``wire/``: the client protocol; ``grpc/``: the server's end of gRPC
+- ``links/``: connections and their bytes; ``tls/``: certificates and TLS
 - ``shardmap.py``, ``slots.py``, ``ring.py``: which group and which nodes have a key
-- ``network.py``, ``dialing.py``, ``link.py``, ``asynciolink.py``, ``memorylink.py``, ``poller.py``:
-  connections and their bytes
-- ``addresses.py``: cluster URLs and other addresses
+- ``addresses.py``: cluster URLs and other addresses; ``tokens.py``: the credentials of users
 - ``lines.py``: lines on standard output and standard error, from nodes and commands
 """

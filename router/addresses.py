@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import TooLarge
-from quorate.router.certificates import Tls
+from quorate.primitives.wire.codec import check_namespace
+from quorate.router.tls.certificates import Tls
 
 VARIABLE: Final = "QUORATE_URL"
 """The environment variable with the default URL."""

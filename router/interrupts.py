@@ -9,7 +9,7 @@ import sys
 from types import FunctionType
 from typing import Final, TypeVar
 
-from quorate.primitives.handle import announce_kinds
+from quorate.primitives.handles.handle import announce_kinds
 
 C = TypeVar("C", bound=type)
 

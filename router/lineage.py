@@ -1,4 +1,4 @@
-"""New ids for clusters that succeed others. See ``primitives/succession.py``.
+"""New ids for clusters that succeed others. See ``primitives/wire/succession.py``.
 
 The id shows whose successor a cluster is. So clients go over to it by themselves, and never to a foreign
 cluster.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import secrets
 from typing import Final
 
-from quorate.primitives.succession import FAMILY_BYTES
+from quorate.primitives.wire.succession import FAMILY_BYTES
 
 _ERA_MS: Final = 1_704_067_200_000
 """The beginning of 2024."""

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 
 STEPS_A_SLOT: Final = 16
 """The search for slots at even distances gives up after this many steps."""

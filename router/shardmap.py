@@ -17,9 +17,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import ProtocolError, TooLarge
-from quorate.primitives.ids import SLOTS, GroupId, NodeId
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId
 
 FORMAT: Final = 1
 MAP_BYTES_MAX: Final = 8 << 20

@@ -13,8 +13,8 @@ from typing import Final
 
 from xxhash import xxh3_64_intdigest
 
-from quorate.primitives.ids import SLOTS, PrimitiveId, SlotId
-from quorate.primitives.together import SEPARATOR
+from quorate.primitives.wire.ids import SLOTS, PrimitiveId, SlotId
+from quorate.primitives.wire.together import SEPARATOR
 
 _hash: Final = xxh3_64_intdigest
 """Compiled code looks an imported name up at each call, but not this one."""

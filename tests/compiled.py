@@ -64,7 +64,7 @@ def pytest_collection_finish() -> None:
     """Fails if the tests, all imported now, took a module from the checkout instead of the installation."""
     if not IS_COMPILED:
         return
-    from quorate.primitives import codec  # after pytest's own plugin of Quorate
+    from quorate.primitives.wire import codec  # after pytest's own plugin of Quorate
 
     place = Path(codec.__file__).parents[1]
     modules = [(name, getattr(module, "__file__", None)) for name, module in sys.modules.items()]

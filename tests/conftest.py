@@ -69,7 +69,7 @@ def run(node: Node, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixtu
     """Runs a command line in this process. Returns its exit code, standard output and standard error.
 
     ``lock run`` and ``election run`` adopt orphaned processes, so they run in a process of their own."""
-    from quorate.ops import app
+    from quorate.ops.cli import app
 
     monkeypatch.setenv("QUORATE_URL", node.url)
 

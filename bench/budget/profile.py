@@ -19,12 +19,12 @@ END_SECONDS: Final = 120.0
 REST: Final = "the rest"
 STEPS: Final[Mapping[str, tuple[str, ...]]] = {
     "decode and encode": (
-        "primitives/codec", "primitives/records", "primitives/integers", "router/frames",
-        "router/watchframes", "shards/messages/wire", "shards/messages/checksum",
+        "primitives/wire/codec", "primitives/wire/records", "primitives/wire/integers", "router/wire/frames",
+        "router/wire/watchframes", "shards/messages/wire", "shards/messages/checksum",
         "shards/messages/log_record", "_cbor2", "cbor2", "xxhash", "google_crc32c", "_crc32c",
     ),
-    "event loop": ("trio/", "outcome/", "shards/node/", "router/poller", "router/client/driver"),
-    "sockets": ("router/link", "router/connection", "shards/peers/"),
+    "event loop": ("trio/", "outcome/", "shards/node/", "router/links/poller", "router/client/driver"),
+    "sockets": ("router/links/link", "router/wire/connection", "shards/peers/"),
     "apply": ("primitives/", "shards/group/applying", "shards/system/", "sortedcontainers/"),
     "consensus": ("raftgroup/", "shards/group/"),
     "log write (RocksDB)": ("shards/store", "rocksdict"),

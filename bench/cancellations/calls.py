@@ -15,14 +15,14 @@ from typing import Any, Final, NamedTuple
 import anyio
 
 from quorate.bench.workloads.histories import HistoryViolation
-from quorate.primitives.barrier import Barrier, BrokenBarrier
 from quorate.primitives.errors import SessionLost
-from quorate.primitives.group import Membership, MembershipEnded
-from quorate.primitives.holding import Acquirer, Held
-from quorate.primitives.kv import Kv
-from quorate.primitives.lock import Locks
-from quorate.primitives.log import LogEntry
-from quorate.primitives.work_queue import Task
+from quorate.primitives.handles.holding import Acquirer, Held
+from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier
+from quorate.primitives.types.group.handle import Membership, MembershipEnded
+from quorate.primitives.types.kv.handle import Kv
+from quorate.primitives.types.lock.handle import Locks
+from quorate.primitives.types.log.handle import LogEntry
+from quorate.primitives.types.work_queue.handle import Task
 from quorate.router.client.openers import Openers
 
 BUSY_SECONDS: Final = 0.01

@@ -24,9 +24,9 @@ import trio
 
 from quorate.bench.cancellations.takes import KINDS, Supply
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.group import Message
-from quorate.primitives.holding import Held
-from quorate.primitives.work_queue import Task
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.group.handle import Message
+from quorate.primitives.types.work_queue.handle import Task
 from quorate.router.blocking.client import connect as connect_blocking
 from quorate.router.client.client import connect
 

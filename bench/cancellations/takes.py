@@ -21,7 +21,7 @@ from typing import Any, Final
 from quorate.bench.workloads.histories import HistoryViolation
 from quorate.primitives.errors import QuorateError
 from quorate.router.blocking.client import connect
-from quorate.router.blocking.handles import Client
+from quorate.router.blocking.handles_generated import Client
 
 KINDS: Final = ("take", "poll", "message", "task", "permit", "lock")
 """What programs take."""

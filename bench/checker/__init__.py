@@ -1,1 +1,1 @@
-"""Records and judges histories of calls: see ``docs/histories.md``."""
+"""Records and judges histories of calls: see ``docs/internals/histories.md``."""

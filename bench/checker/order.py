@@ -20,7 +20,7 @@ from quorate.bench.checker.moves import (
     revision,
     truth,
 )
-from quorate.primitives.codec import encode_key
+from quorate.primitives.wire.codec import encode_key
 
 Entries = tuple[tuple[bytes, str, str], ...]
 """(encoded key, frozen key, frozen value) of all entries, in order."""

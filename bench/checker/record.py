@@ -1,6 +1,7 @@
 """Writes histories of calls, and reads them back.
 
-The format is in ``docs/histories.md``. This module has no clock and does no input or output of its own.
+The format is in ``docs/internals/histories.md``. This module has no clock and does no input or output of its
+own.
 """
 
 from __future__ import annotations

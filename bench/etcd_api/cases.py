@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from quorate.bench.etcd_api.requests import Request
-from quorate.shards.etcd.messages import Fields
+from quorate.shards.etcd.wire.messages import Fields
 
 _KV: Final = "/etcdserverpb.KV/"
 _LEASE: Final = "/etcdserverpb.Lease/"

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from quorate.bench.etcd_api.cases import cases, dialogue
 from quorate.bench.etcd_api.client import Connection
 from quorate.bench.etcd_api.requests import Request, Requests, fields_of
-from quorate.shards.etcd.messages import Fields, encode
+from quorate.shards.etcd.wire.messages import Fields, encode
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 DIALOGUE: Final = "Dialogue"

@@ -10,7 +10,7 @@ from quorate.bench.etcd_api.client import Connection
 from quorate.bench.etcd_api.scene import PATIENCE_S, Observations, Scene, digest, step
 from quorate.bench.etcd_api.size import REQUEST_BYTES_MAX
 from quorate.bench.etcd_api.streams import Renewals, Watches
-from quorate.shards.etcd.messages import Fields
+from quorate.shards.etcd.wire.messages import Fields
 
 _SILENCE_S: Final = 15.0
 

@@ -7,7 +7,7 @@ from math import ceil
 from typing import Any, Final, NamedTuple
 
 from quorate.bench.etcd_api.trials import Mismatch
-from quorate.primitives.etcd_steps import Refusal
+from quorate.primitives.types.etcd.wire import Refusal
 
 _TOO_LARGE: Final = [3, "etcdserver: request is too large"]
 _NO_USER: Final = [3, "etcdserver: user name is empty"]

@@ -10,7 +10,7 @@ from quorate.bench.etcd_api.operating import grpc_health, health
 from quorate.bench.etcd_api.scene import PATIENCE_S, Observations, Refused, Scene, step
 from quorate.bench.etcd_api.streams import Renewals, Watches
 from quorate.bench.etcd_api.systems import System
-from quorate.shards.etcd.messages import decode, encode
+from quorate.shards.etcd.wire.messages import decode, encode
 
 _NEEDS_LEADER: Final = {"hasleader": "true"}
 _TTL_S: Final = 7

@@ -5,7 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final, NamedTuple
 
-from quorate.shards.etcd.messages import FIELDS, Field, Fields, Message, decode, encode
+from quorate.shards.etcd.wire.messages import FIELDS, Field, Fields, Message, decode, encode
 
 KEYS: Final = (b"a", b"a/1", b"a/2", b"a0", b"b", b"b\x00", b"c", b"\x00x", b"\xff", b"z" * 40)
 ENDS: Final = (b"", b"\x00", b"a", b"a0", b"b", b"c", b"d", b"\xff\xff")

@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 from zlib import crc32
 
 from quorate.bench.etcd_api.client import Connection, Stream
-from quorate.shards.etcd.messages import Fields, Message, decode, encode
+from quorate.shards.etcd.wire.messages import Fields, Message, decode, encode
 
 Observations = Iterator[tuple[str, Any]]
 """What a trial sees, each with a name. The values depend neither on timing nor on the system."""

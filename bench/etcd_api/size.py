@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from quorate.bench.etcd_api.scene import STEPS_MAX, Observations, Scene, digest, step
 from quorate.bench.etcd_api.streams import Watches
-from quorate.shards.etcd.messages import Fields
+from quorate.shards.etcd.wire.messages import Fields
 
 REQUEST_BYTES_MAX: Final = 3 << 19
 _FRAME_BYTES: Final = 1 << 14

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from quorate.bench.etcd_api.scene import PATHS, PATIENCE_S, Metadata, Scene, digest
-from quorate.shards.etcd.messages import Fields, Message, decode, encode
+from quorate.shards.etcd.wire.messages import Fields, Message, decode, encode
 
 FRAGMENT_BYTES_MAX: Final = 2 << 20
 """etcd's limit of a request and gRPC's overhead. A fragment with several events is smaller."""

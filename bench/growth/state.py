@@ -17,7 +17,7 @@ from quorate.bench.nodes.measured import Nodes, nodes
 from quorate.bench.programs.arguments import say
 from quorate.bench.runs.sampling import resident_mb
 from quorate.bench.runs.scratch import a_directory
-from quorate.primitives.map import Map
+from quorate.primitives.types.map.handle import Map
 from quorate.router.client.client import connect
 
 NODE: Final = "n1"

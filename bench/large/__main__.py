@@ -15,8 +15,8 @@ from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
 from quorate.bench.programs.arguments import count
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
 from quorate.shards.balancing.planner import place_new_group, plan

@@ -16,10 +16,10 @@ from typing import Any, Final, NamedTuple
 
 from quorate.bench.micro.steps import ADDRESS, GROUPS, SYSTEM_CLOCK, Sample, Session
 from quorate.bench.world.disk import Disk, SimStore
-from quorate.primitives.ids import GroupId, NodeId, SlotId
 from quorate.primitives.levels import LEVEL
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
+from quorate.primitives.wire.ids import GroupId, NodeId, SlotId
 from quorate.router.shardmap import NodeInfo
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from quorate.shards.access.audit import Caller
 from quorate.shards.engine.engine import Engine
 from quorate.shards.ports.effects import Effects

@@ -13,21 +13,22 @@ from sortedcontainers import SortedDict
 
 from quorate.bench.micro.names import name_in
 from quorate.bench.world.disk import Disk, SimStore
-from quorate.primitives import counter_machine, lock_machine
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter import Counter
-from quorate.primitives.entries import HEADER as ENTRY_HEADER
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, SLOTS, GroupId, NodeId, PrimitiveId, SlotId
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.lock import Lock
-from quorate.primitives.map import Map
-from quorate.primitives.map_machine import Op, QueryOp
-from quorate.primitives.queue import Queue
-from quorate.primitives.queue_machine import Op as QueueOp
-from quorate.primitives.records import (
+from quorate.primitives.replicated.entries import HEADER as ENTRY_HEADER
+from quorate.primitives.types.counter import machine as counter_machine
+from quorate.primitives.types.counter.handle import Counter
+from quorate.primitives.types.lock import machine as lock_machine
+from quorate.primitives.types.lock.handle import Lock
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.types.map.machine import Op, QueryOp
+from quorate.primitives.types.queue.handle import Queue
+from quorate.primitives.types.queue.machine import Op as QueueOp
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import CATALOG_ID, SLOTS, GroupId, NodeId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import (
     COMMAND_HEADER,
     TYPE_AT,
     Answer,
@@ -50,8 +51,9 @@ from quorate.primitives.records import (
     encode_register,
 )
 from quorate.router.client.client import attach
-from quorate.router.connection import Connection, Role, Welcome, encode_welcome
-from quorate.router.frames import (
+from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
+from quorate.router.wire.connection import Connection, Role, Welcome, encode_welcome
+from quorate.router.wire.frames import (
     HEADER_BYTES,
     VERSION,
     FrameKind,
@@ -61,7 +63,6 @@ from quorate.router.frames import (
     encode_control,
     encode_requests,
 )
-from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
 from quorate.shards.access.audit import Caller
 from quorate.shards.engine.engine import Engine
 from quorate.shards.group.applying import StateSink

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 import trio
 from hdrh.histogram import HdrHistogram
 
-from quorate.primitives.map import Map
+from quorate.primitives.types.map.handle import Map
 from quorate.router.client.client import connect
 
 END_SECONDS: Final = 10.0

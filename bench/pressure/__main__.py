@@ -30,8 +30,8 @@ from quorate.bench.runs.sampling import resident_mb, spent
 from quorate.primitives.errors import QuorateError
 from quorate.router.addresses import split_address
 from quorate.router.client.client import Client, connect
-from quorate.router.connection import encode_hello
-from quorate.router.frames import FrameKind, encode_control
+from quorate.router.wire.connection import encode_hello
+from quorate.router.wire.frames import FrameKind, encode_control
 
 UNREAD_REQUESTS: Final = 2000
 """Requests for the shard map that a client sends without reading an answer. Each answer has some 50 KB."""

@@ -11,8 +11,8 @@ import time
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from quorate.router.connection import encode_hello
-from quorate.router.frames import FrameKind
+from quorate.router.wire.connection import encode_hello
+from quorate.router.wire.frames import FrameKind
 
 UNANSWERED_MAX: Final = 500
 """Greetings that may wait for their answers at a time. Beyond it, new connections are late."""

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from quorate.bench.checker.kinds import OPERATIONS
 from quorate.bench.checker.record import Recorder
-from quorate.primitives.handle import Lease
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.handle import Lease
+from quorate.primitives.handles.holding import Held
 
 ALL: Final = "all"
 """Among gaps: all workloads together."""

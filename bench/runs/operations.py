@@ -8,12 +8,12 @@ from typing import Final
 from quorate.bench.runs.loops import Operation
 from quorate.bench.runs.recording import batches, key_name, key_names, value_of
 from quorate.bench.runs.results import Shape
-from quorate.primitives.group import Membership
-from quorate.primitives.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, together
-from quorate.primitives.kv import Check, Put
-from quorate.primitives.kv_machine import STEPS_MAX
-from quorate.primitives.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX
-from quorate.primitives.map import Map
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, together
+from quorate.primitives.types.group.handle import Membership
+from quorate.primitives.types.kv.handle import Check, Put
+from quorate.primitives.types.kv.machine import STEPS_MAX
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX
 from quorate.router.client.client import Client, connect
 from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together

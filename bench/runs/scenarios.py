@@ -14,16 +14,16 @@ import trio
 from quorate.bench.runs import fanout, recovery
 from quorate.bench.runs.recording import LoaderArguments, LoadFailed, Pace, Seen
 from quorate.bench.runs.results import Load
-from quorate.primitives.election import Election
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.ids import PrimitiveId, Revision
-from quorate.primitives.map import Map
+from quorate.primitives.types.election.handle import Election
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, connect
-from quorate.router.connection import Connection, Role, encode_hello
-from quorate.router.frames import FrameKind
 from quorate.router.slots import slot_of_name
-from quorate.router.watchframes import FROM_NOW, PART_OVERHEAD_BYTES, WatchRequest, encode_watch
+from quorate.router.wire.connection import Connection, Role, encode_hello
+from quorate.router.wire.frames import FrameKind
+from quorate.router.wire.watchframes import FROM_NOW, PART_OVERHEAD_BYTES, WatchRequest, encode_watch
 
 Begun = Callable[[], None]
 """Called when the warm-up is over."""

@@ -11,16 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from quorate.bench.runs.medians import (
-    FAILED,
-    FIGURES,
-    P50,
-    P99,
-    THROUGHPUT,
-    Medians,
-    headline,
-    times_better,
-)
+from quorate.bench.runs.medians import FAILED, FIGURES, P50, P99, THROUGHPUT, Medians, headline, times_better
 from quorate.bench.runs.merging import Merged, merge
 from quorate.bench.runs.results import Failed, Run, Shape
 from quorate.bench.runs.shapes import DIMENSIONS, describe, describe_loads, shared, varying

@@ -21,7 +21,7 @@ from quorate.bench.streams.schedule import TrioHeap
 from quorate.bench.world.clock import Clock
 from quorate.bench.world.disk import Disk, SimBatch, SimStore, SimSyncer
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.node.node import RunningNode, run_node
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed
 from quorate.shards.ports.settings import EngineSettings

@@ -19,12 +19,12 @@ from quorate.bench.workloads.recording import RecordingClient
 from quorate.bench.world.clock import PPM, Clock, Seed, Trace
 from quorate.bench.world.target import CLOCK_DRIFT_PPM_MAX
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.holding import Held
 from quorate.router.addresses import split_address
 from quorate.router.client.client import Client, attach
 from quorate.router.client.openers import Openers
-from quorate.router.link import ByteLink, SocketLink
+from quorate.router.links.link import ByteLink, SocketLink
 
 T = TypeVar("T")
 EARLY_MS: Final = 2

@@ -18,7 +18,7 @@ from quorate.bench.world.network import Weather
 from quorate.bench.world.nodes import Ledgers
 from quorate.bench.world.target import QUICK_SYNC_MS, Details, Pairs
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Config
 from quorate.shards.ports.settings import EngineSettings
 

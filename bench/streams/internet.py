@@ -92,7 +92,7 @@ class SimListener(trio.abc.Listener[SimStream]):
 
 
 class Host:
-    """The network of one boot: a :class:`~quorate.router.network.Network`."""
+    """The network of one boot: a :class:`~quorate.router.links.network.Network`."""
 
     def __init__(self, internet: Internet, name: str) -> None:
         self.name: Final = name

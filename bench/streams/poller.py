@@ -1,4 +1,5 @@
-"""Waits for all sockets of a simulated node together; see :class:`quorate.router.poller.SystemPoller`."""
+"""Waits for all sockets of a simulated node together; see
+:class:`quorate.router.links.poller.SystemPoller`."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from quorate.primitives.errors import InvariantViolation
 
 
 class SimPoller:
-    """The :class:`~quorate.router.network.Poller` of a simulated node. The order of the callbacks is
+    """The :class:`~quorate.router.links.network.Poller` of a simulated node. The order of the callbacks is
     random."""
 
     def __init__(self, sockets: Mapping[int, SimSocket], random: Random) -> None:

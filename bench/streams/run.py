@@ -27,7 +27,7 @@ from quorate.bench.world.outcomes import search
 from quorate.bench.world.setting import make_workload
 from quorate.bench.world.target import Details
 from quorate.primitives.errors import InvariantViolation, Unavailable
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.router.client.client import Client
 from quorate.router.client.openers import Openers
 

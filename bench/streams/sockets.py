@@ -15,14 +15,7 @@ from collections.abc import Callable, Sequence
 from enum import Enum
 from functools import partial
 from random import Random
-from socket import (
-    IPPROTO_TCP,
-    SO_KEEPALIVE,
-    SOL_SOCKET,
-    TCP_KEEPCNT,
-    TCP_KEEPIDLE,
-    TCP_KEEPINTVL,
-)
+from socket import IPPROTO_TCP, SO_KEEPALIVE, SOL_SOCKET, TCP_KEEPCNT, TCP_KEEPIDLE, TCP_KEEPINTVL
 from typing import Final, NamedTuple, Protocol
 
 import trio
@@ -91,7 +84,7 @@ class Route(Protocol):
 
 
 class SimSocket:
-    """One end of a connection: a :class:`~quorate.router.network.Socket`. Made by :func:`connected`."""
+    """One end of a connection: a :class:`~quorate.router.links.network.Socket`. Made by :func:`connected`."""
 
     def __init__(
         self, host: str, port: int, route: Route, shape: Shape, random: Random, name: str,

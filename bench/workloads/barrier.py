@@ -8,7 +8,7 @@ from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.lock import HELD
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import Workload
-from quorate.primitives.barrier import Barrier, Round
+from quorate.primitives.types.barrier.handle import Barrier, Round
 from quorate.router.client.openers import Openers
 
 PARTIES: Final = 2

@@ -7,16 +7,10 @@ from functools import partial
 from itertools import pairwise
 from typing import Any
 
-from quorate.bench.workloads.histories import (
-    History,
-    HistoryViolation,
-    attempt,
-    check_increments,
-    complete,
-)
+from quorate.bench.workloads.histories import History, HistoryViolation, attempt, check_increments, complete
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.counter_map import CounterMap
+from quorate.primitives.types.counter_map.handle import CounterMap
 from quorate.router.client.openers import Openers
 
 

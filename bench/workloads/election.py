@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.bench.workloads.histories import History, HistoryViolation, check_real_time, complete
 from quorate.bench.workloads.lock import LockWorkload
 from quorate.bench.workloads.runtime import Runtime
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.holding import Held
 from quorate.router.client.openers import Openers
 
 

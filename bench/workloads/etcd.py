@@ -11,7 +11,7 @@ from quorate.bench.workloads.histories import History, HistoryViolation, attempt
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import CommandRefused, Compacted
-from quorate.primitives.etcd import (
+from quorate.primitives.types.etcd.handle import (
     Etcd,
     EtcdCheck,
     EtcdDelete,
@@ -24,7 +24,7 @@ from quorate.primitives.etcd import (
     EtcdTarget,
     EtcdTransaction,
 )
-from quorate.primitives.etcd_steps import Refusal
+from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.client.openers import Openers
 
 KEYS: Final = (b"a", b"b", b"c", b"d")

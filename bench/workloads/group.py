@@ -7,8 +7,8 @@ from typing import Any, Final
 from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.lock import HELD, LockWorkload
 from quorate.bench.workloads.runtime import Runtime
-from quorate.primitives.group import Group, Membership
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.group.handle import Group, Membership
 from quorate.router.client.openers import Openers
 
 CONTENDED: Final = "one"

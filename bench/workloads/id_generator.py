@@ -7,7 +7,7 @@ from typing import Final
 from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.id_generator import IdGenerator
+from quorate.primitives.types.id_generator.handle import IdGenerator
 from quorate.router.client.openers import Openers
 
 BLOCK: Final = 4

@@ -9,18 +9,21 @@ from typing import Any, Final
 from quorate.bench.checker.calls import Call, from_plain, to_plain
 from quorate.bench.checker.models.kv import Entries, Entry, KvModel, spelled
 from quorate.bench.checker.moves import freeze
-from quorate.bench.workloads.histories import (
-    History,
-    HistoryViolation,
-    attempt,
-    check_real_time,
-    complete,
-)
+from quorate.bench.workloads.histories import History, HistoryViolation, attempt, check_real_time, complete
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.codec import encode_key
 from quorate.primitives.errors import CommandRefused, Compacted
-from quorate.primitives.kv import AnyStep, Check, Get, Kv, KvEntry, Put, Remove, TransactionResult
+from quorate.primitives.types.kv.handle import (
+    AnyStep,
+    Check,
+    Get,
+    Kv,
+    KvEntry,
+    Put,
+    Remove,
+    TransactionResult,
+)
+from quorate.primitives.wire.codec import encode_key
 from quorate.router.client.openers import Openers
 
 MANY: Final = 12

@@ -9,8 +9,8 @@ from quorate.bench.workloads.histories import HistoryViolation
 from quorate.bench.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.workloads.workload import Workload
 from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.holding import Held
 from quorate.router.client.openers import Openers
 
 HELD: Final = (LeaseState.CONNECTED, LeaseState.SUSPENDED)

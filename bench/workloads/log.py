@@ -4,16 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.bench.workloads.histories import (
-    History,
-    HistoryViolation,
-    attempt,
-    check_real_time,
-    complete,
-)
+from quorate.bench.workloads.histories import History, HistoryViolation, attempt, check_real_time, complete
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.log import EntriesMissed, Log, LogEntry
+from quorate.primitives.types.log.handle import EntriesMissed, Log, LogEntry
 from quorate.router.client.openers import Openers
 
 CONSUMERS: Final = 3

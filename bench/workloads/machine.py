@@ -5,8 +5,8 @@ from __future__ import annotations
 from quorate.bench.workloads.histories import History, check_increments, complete
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.machine_loading import register
-from quorate.primitives.state_machine import StateMachine, StateTable, command, query
+from quorate.primitives.types.machine.machine_base import StateMachine, StateTable, command, query
+from quorate.primitives.types.machine.machine_loading import register
 from quorate.router.client.openers import Openers
 
 

@@ -16,10 +16,10 @@ from quorate.bench.workloads.histories import (
 from quorate.bench.workloads.lock import LockWorkload
 from quorate.bench.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.codec import Value
 from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.holding import Held
-from quorate.primitives.map import Entry
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.map.handle import Entry
+from quorate.primitives.wire.codec import Value
 from quorate.router.client.openers import Openers
 
 

@@ -9,7 +9,7 @@ from typing import Any
 from quorate.bench.workloads.histories import History, HistoryViolation, Operation, attempt, complete
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.multimap import Multimap
+from quorate.primitives.types.multimap.handle import Multimap
 from quorate.router.client.openers import Openers
 
 

@@ -7,7 +7,7 @@ from typing import Final
 from quorate.bench.workloads.histories import HistoryViolation, Operation, complete
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.map import Map
+from quorate.primitives.types.map.handle import Map
 from quorate.router.client.openers import Openers
 
 SPREAD: Final = "wide"

@@ -8,7 +8,7 @@ from quorate.bench.workloads.histories import HistoryViolation
 from quorate.bench.workloads.runtime import Runtime, TimeLimit, within
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.queue import Queue, QueueFull
+from quorate.primitives.types.queue.handle import Queue, QueueFull
 from quorate.router.client.openers import Openers
 
 DRAIN_PAUSE_MS: Final = 200

@@ -7,8 +7,8 @@ from typing import Final, cast
 from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.lock import HELD, LockWorkload
 from quorate.bench.workloads.runtime import Runtime
-from quorate.primitives.holding import Held
-from quorate.primitives.read_write_lock import WriteGrant
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.read_write_lock.handle import WriteGrant
 from quorate.router.client.openers import Openers
 
 

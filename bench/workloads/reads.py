@@ -8,9 +8,9 @@ from typing import Final, NamedTuple, TypeVar
 from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import Workload
-from quorate.primitives.handle import LINEARIZABLE, SEQUENTIAL, Causal, ReadLevel, Stale
-from quorate.primitives.map import Entry, Map
-from quorate.primitives.position import Position
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, Causal, ReadLevel, Stale
+from quorate.primitives.types.map.handle import Entry, Map
+from quorate.primitives.wire.position import Position
 from quorate.router.client.openers import Openers
 
 T = TypeVar("T")

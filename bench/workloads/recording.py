@@ -13,13 +13,13 @@ from quorate.bench.checker.models.together import Outcome, revisions
 from quorate.bench.checker.record import Recorder
 from quorate.bench.checker.watches import WATCHED
 from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.handle import ClientPort, Handle, LeaseState, ReadLevel, Stale
-from quorate.primitives.holding import Held
-from quorate.primitives.kv import TransactionResult
-from quorate.primitives.read_write_lock import WriteGrant
-from quorate.primitives.records import Read
-from quorate.primitives.watching import Watch
-from quorate.primitives.work_queue import Task
+from quorate.primitives.handles.handle import ClientPort, Handle, LeaseState, ReadLevel, Stale
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.kv.handle import TransactionResult
+from quorate.primitives.types.read_write_lock.handle import WriteGrant
+from quorate.primitives.types.work_queue.handle import Task
+from quorate.primitives.wire.records import Read
 from quorate.router.client.openers import Openers
 
 _LEVELS: Final = {

@@ -7,8 +7,8 @@ from typing import Final, cast
 from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.lock import LockWorkload
 from quorate.bench.workloads.runtime import Runtime
-from quorate.primitives.holding import Held
-from quorate.primitives.semaphore import Permit, Semaphore
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.semaphore.handle import Permit, Semaphore
 from quorate.router.client.openers import Openers
 
 SIZES: Final = (3, 4, 5)

@@ -8,7 +8,7 @@ from quorate.bench.workloads.histories import HistoryViolation
 from quorate.bench.workloads.runtime import Runtime, TimeLimit, within
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.set import Set
+from quorate.primitives.types.set.handle import Set
 from quorate.router.client.openers import Openers
 
 

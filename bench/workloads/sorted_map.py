@@ -8,7 +8,7 @@ from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.queue import QueueWorkload
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
-from quorate.primitives.sorted_map import SortedMap
+from quorate.primitives.types.sorted_map.handle import SortedMap
 from quorate.router.client.openers import Openers
 
 ENDS: Final = {"first": False, "last": True, "pop_first": False, "pop_last": True}

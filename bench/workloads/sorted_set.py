@@ -9,7 +9,7 @@ from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.set import SetWorkload
 from quorate.bench.workloads.sorted_map import ENDS, NEIGHBOURS
 from quorate.bench.workloads.workload import LIMITS_MS
-from quorate.primitives.sorted_set import SortedSet
+from quorate.primitives.types.sorted_set.handle import SortedSet
 from quorate.router.client.openers import Openers
 
 

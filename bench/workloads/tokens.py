@@ -9,7 +9,7 @@ from quorate.bench.workloads.histories import History, attempt, check_real_time,
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.map import Map
+from quorate.primitives.types.map.handle import Map
 from quorate.router.client.openers import Openers
 
 KEYS: Final = ("a", "b", "c")

@@ -12,8 +12,8 @@ from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.recording import RecordingClient
 from quorate.bench.workloads.runtime import Runtime
 from quorate.bench.workloads.workload import Workload
-from quorate.primitives.steps import NotApplied, step
-from quorate.primitives.transaction_records import CALLS_MAX
+from quorate.primitives.handles.steps import NotApplied, step
+from quorate.primitives.wire.transaction_records import CALLS_MAX
 from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.bench.workloads.map import Registers, RegisterWorkload
-from quorate.primitives.codec import Value
-from quorate.primitives.map import Entry
+from quorate.primitives.types.map.handle import Entry
+from quorate.primitives.wire.codec import Value
 from quorate.router.client.openers import Openers
 
 

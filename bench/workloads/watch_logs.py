@@ -13,10 +13,10 @@ from quorate.bench.workloads.histories import History, HistoryViolation, Operati
 from quorate.bench.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import QuorateError, Retry, WatchOverflow
-from quorate.primitives.map import Map
-from quorate.primitives.position import Position
-from quorate.primitives.watch import BUFFER_BYTES, Event
-from quorate.primitives.watching import Watch
+from quorate.primitives.handles.watch import BUFFER_BYTES, Event
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.position import Position
 from quorate.router.client.openers import Openers
 
 AT_ONCE_MS: Final = 1

@@ -8,10 +8,10 @@ from quorate.bench.workloads.histories import HistoryViolation
 from quorate.bench.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.workloads.workload import Workload
 from quorate.primitives.errors import QuorateError, Retry, WatchOverflow
-from quorate.primitives.map import Map
-from quorate.primitives.position import Position
-from quorate.primitives.watch import Event
-from quorate.primitives.watching import Watch
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.position import Position
 from quorate.router.client.openers import Openers
 
 WATCHERS_MAX: Final = 4

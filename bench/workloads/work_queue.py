@@ -9,8 +9,8 @@ from quorate.bench.workloads.histories import HistoryViolation, attempt
 from quorate.bench.workloads.runtime import Runtime, TimeLimit
 from quorate.bench.workloads.workload import LIMITS_MS, Workload
 from quorate.primitives.errors import QuorateError, Retry
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.work_queue import Task
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.types.work_queue.handle import Task
 from quorate.router.client.openers import Openers
 
 HELD: Final = (LeaseState.CONNECTED, LeaseState.SUSPENDED)

@@ -18,9 +18,9 @@ from quorate.bench.world.target import CLOCK_DRIFT_PPM_MAX
 from quorate.bench.world.tasks import Future, Task
 from quorate.bench.world.wires import REFUSAL_MS, TIMEOUT_MS, Listener, Wire
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.holding import RELEASED, Held
-from quorate.primitives.ids import NodeId
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.holding import RELEASED, Held
+from quorate.primitives.wire.ids import NodeId
 from quorate.router.client.openers import Openers
 from quorate.router.session.core import Output, SessionCore
 from quorate.router.session.settings import SessionSettings

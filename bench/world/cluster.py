@@ -15,8 +15,8 @@ from quorate.bench.world.nodes import Ledgers, SimNode
 from quorate.bench.world.operator import Operator
 from quorate.bench.world.target import Details
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Config, ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.engine import Engine

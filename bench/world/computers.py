@@ -9,7 +9,7 @@ from quorate.bench.world.clock import Clock, Heap, Seed, Trace
 from quorate.bench.world.disk import Disk, SimSyncer
 from quorate.bench.world.network import Endpoint, Network, Weather
 from quorate.bench.world.target import QUICK_SYNC_MS, Details, Pairs
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 S = TypeVar("S")
 """The sections that the network carries."""

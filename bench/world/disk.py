@@ -15,7 +15,7 @@ from typing import Final
 from quorate.bench.world.clock import Action, Heap
 from quorate.bench.world.image import Image, Log
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.ports.store import Batch, ReplicaIdentity, StateView, StoreDamaged, StoredReplica
 from quorate.shards.store.log_times import LogTimes

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 POINTS: Final = {
     "before_write": "a round's batch is about to be written",

@@ -16,7 +16,7 @@ from quorate.bench.world.clock import PPM
 from quorate.bench.world.failpoints import POINTS
 from quorate.bench.world.network import Weather
 from quorate.bench.world.target import CLOCK_DRIFT_PPM_MAX, QUICK_SYNC_MS, Details, Pairs, Target
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 Course = Generator[int | None, bool, None]
 Nodes = Sequence[NodeId]

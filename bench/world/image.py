@@ -13,7 +13,7 @@ from sortedcontainers import SortedDict
 from xxhash import xxh3_64_intdigest
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.ports.store import ReplicaIdentity, StoredReplica
 

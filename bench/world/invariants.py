@@ -22,7 +22,7 @@ from xxhash import xxh3_64_intdigest
 from quorate.bench.world.disk import Disk
 from quorate.bench.world.image import Image, Log
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.membership import decode_membership
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.types import (

@@ -9,7 +9,7 @@ from typing import Final
 from quorate.bench.world.clients import SimClient
 from quorate.bench.world.tasks import SimRuntime
 from quorate.primitives.errors import InvariantViolation, SessionLost
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.holding import Held
 
 NAMES_A_HOLD: Final = 20
 AT_ONCE: Final = 100

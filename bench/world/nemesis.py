@@ -14,7 +14,7 @@ from typing import Final
 from quorate.bench.world.clock import Heap
 from quorate.bench.world.faults import KINDS, Course, Kind
 from quorate.bench.world.target import Fault, Target
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 Plan = tuple[Fault, ...]
 QUIET_MS: Final = (500, 2000)

@@ -17,7 +17,7 @@ from random import Random
 from typing import Final, Generic, Protocol, TypeVar
 
 from quorate.bench.world.clock import Heap, Trace
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 S = TypeVar("S")
 S_contra = TypeVar("S_contra", contravariant=True)

@@ -20,7 +20,7 @@ from quorate.bench.world.invariants import GroupChecks, SessionChecks, SlotCheck
 from quorate.bench.world.network import Network
 from quorate.bench.world.releases import Release
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Membership, Message, MessageKind
 from quorate.shards.engine.engine import Engine
 from quorate.shards.group.group_driver import GroupDriver

@@ -13,8 +13,8 @@ from random import Random
 from typing import Final, Protocol
 
 from quorate.bench.world.clock import Heap
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL, LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.records import (

@@ -8,13 +8,13 @@ from typing import Any, Final, NoReturn, Protocol
 
 from quorate.bench.world.tasks import Cancelled, Future
 from quorate.primitives.errors import Code, InvariantViolation, SessionLost
-from quorate.primitives.gathering import Gathering
-from quorate.primitives.handle import Cancellable, ReadLevel
-from quorate.primitives.ids import SlotId
-from quorate.primitives.position import Position
-from quorate.primitives.records import Answer
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import BUFFER_BYTES, StreamEvent, WatchPort
+from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.handles.handle import Cancellable, ReadLevel
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, StreamEvent, WatchPort
+from quorate.primitives.wire.ids import SlotId
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
 from quorate.router.session.leases import SlotLease
@@ -76,8 +76,8 @@ class SimLease:
 
 
 class SimWatch:
-    """The :class:`~quorate.primitives.watch.WatchPort` of a simulated client. It ends with the client's
-    tasks."""
+    """The :class:`~quorate.primitives.handles.watch.WatchPort` of a simulated client. It ends with the
+    client's tasks."""
 
     def __init__(self, owner: Owner, ref: Reference, **options: Any) -> None:
         self._owner = owner

@@ -10,12 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from quorate.primitives.codec import unpack
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.layout import HOST_ID, PREFIX, HostTable
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.ids import GROUP_SLOT, NodeId
 from quorate.primitives.levels import (
     LEVEL,
     LEVEL_MIN,
@@ -27,7 +25,9 @@ from quorate.primitives.levels import (
     LEVEL_OF_TRACES,
     LEVEL_OF_WITHDRAWALS,
 )
-from quorate.primitives.records import (
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import GROUP_SLOT, NodeId
+from quorate.primitives.wire.records import (
     FIXED_REVISIONS,
     Command,
     CommandBatch,

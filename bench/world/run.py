@@ -25,8 +25,8 @@ from quorate.bench.world.tasks import SimRuntime, Task
 from quorate.bench.world.wires import Listener
 from quorate.primitives import errors
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import NodeId
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
+from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup import types as raft
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 

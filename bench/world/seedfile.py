@@ -12,7 +12,7 @@ from quorate.bench.world.faults import KINDS
 from quorate.bench.world.nemesis import Plan
 from quorate.bench.world.setting import Setting
 from quorate.bench.world.target import Fault
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 FORMAT: Final = "quorate-seed"
 VERSION: Final = 1

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
 from quorate.bench.world.network import Weather
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 QUICK_SYNC_MS: Final = (1, 3)
 

@@ -14,7 +14,7 @@ from quorate.bench.world.clock import Heap
 from quorate.bench.world.nodes import SimNode
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_CHANGES
-from quorate.router.connection import (
+from quorate.router.wire.connection import (
     CAPABILITIES,
     Connection,
     Role,
@@ -22,7 +22,7 @@ from quorate.router.connection import (
     decode_hello,
     encode_welcome,
 )
-from quorate.router.frames import VERSION, FrameKind
+from quorate.router.wire.frames import VERSION, FrameKind
 from quorate.shards.access import audit
 
 DELAY_MS: Final = (0, 2)

@@ -27,7 +27,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import BinaryIO, Final, NamedTuple
 
-from quorate.primitives.ids import GROUP_SLOT
+from quorate.primitives.wire.ids import GROUP_SLOT
 from quorate.shards.store.small_file import sync_directory
 
 MAGIC: Final = b"QUORATE BACKUP\n"

@@ -6,8 +6,8 @@ import re
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorate.ops.exits import Failure
-from quorate.ops.values import parse_seconds, parse_whole
+from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.values import parse_seconds, parse_whole
 
 EVERY_S_MIN: Final = 60.0
 _FORM: Final = re.compile(r"(?P<directory>.+?)(?:\s+every\s+(?P<every>\S+))?(?:\s+keep\s+(?P<keep>\S+))?")

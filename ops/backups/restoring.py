@@ -16,10 +16,10 @@ import xxhash
 
 from quorate.ops.backups.archive import BackupDamaged, BackupReader, Kind, Record, count_entries
 from quorate.ops.backups.retention import backups_in
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.lineage import successor_id
 from quorate.router.shardmap import NodeInfo

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.ops.backups.archive import CHUNKS, BackupDamaged, BackupReader
-from quorate.ops.exits import notice
+from quorate.ops.cli.exits import notice
 from quorate.shards.store.small_file import sync_directory
 
 SUFFIX: Final = ".backup"

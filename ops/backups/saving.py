@@ -17,9 +17,9 @@ import xxhash
 
 from quorate.ops.backups.archive import CHUNKS, BackupWriter, Kind, count_entries
 from quorate.ops.backups.retention import PART_SUFFIX, SUFFIX, remove_old
-from quorate.ops.common import administer
-from quorate.ops.exits import NOT_FOUND, Failure
-from quorate.primitives.ids import SYSTEM_GROUP
+from quorate.ops.cli.common import administer
+from quorate.ops.cli.exits import NOT_FOUND, Failure
+from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.router.client.client import Client
 from quorate.shards.offline.restoring import slots_missing
 from quorate.shards.snapshots.backups import StateHead, decode_state_end, decode_state_head

@@ -22,7 +22,7 @@ import trio
 
 from quorate.ops.backups.plan import Plan
 from quorate.primitives.errors import Code
-from quorate.router.certificates import Tls
+from quorate.router.tls.certificates import Tls
 from quorate.shards.process.logs import log
 from quorate.shards.store.small_file import sync_directory
 from quorate.shards.system.records import setting_record

@@ -10,7 +10,7 @@ import trio
 
 from quorate.ops.backups.archive import BackupWriter, padding
 from quorate.ops.backups.saving import Saving
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import Unavailable
 from quorate.router.client.client import Client
 

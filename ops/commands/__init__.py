@@ -1,1 +1,1 @@
-"""The commands of ``quorate``: one module for each group."""
+"""The commands of ``quorate``: one folder for each section of ``quorate --help``."""

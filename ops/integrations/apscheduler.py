@@ -37,9 +37,9 @@ from quorate.ops.integrations.mirror import Mirror
 from quorate.ops.integrations.outages import outage_of
 from quorate.ops.integrations.settings import check_options, check_seconds
 from quorate.primitives.errors import QuorateError, TooLarge
-from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.map import Entry
-from quorate.primitives.watch import Event
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.types.map.handle import Entry
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 
 T = TypeVar("T")
 

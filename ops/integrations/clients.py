@@ -8,7 +8,7 @@ from concurrent.futures import Future, wait
 from typing import Any, Final, TypeVar
 
 from quorate.router.blocking.client import connect
-from quorate.router.blocking.handles import Client
+from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import reached
 
 T = TypeVar("T")

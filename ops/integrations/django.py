@@ -19,7 +19,7 @@ from quorate.ops.integrations.outages import TRANSIENT, outage_of
 from quorate.ops.integrations.parts import LargeMap, is_large
 from quorate.ops.integrations.settings import check_options, check_seconds, time_to_live
 from quorate.primitives.errors import SessionLost, TooLarge
-from quorate.router.blocking.handles import Grant
+from quorate.router.blocking.handles_generated import Grant
 
 BUSY: Final = 75
 """The exit code of a command whose lock is taken: EX_TEMPFAIL."""

@@ -9,8 +9,8 @@ from concurrent.futures import Future
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
-from quorate.primitives.watch import Event
-from quorate.router.blocking.handles import Client, Map
+from quorate.primitives.handles.watch import Event
+from quorate.router.blocking.handles_generated import Client, Map
 from quorate.router.blocking.remote import Watch
 
 

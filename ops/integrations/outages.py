@@ -25,7 +25,7 @@ from quorate.primitives.errors import (
     Unavailable,
 )
 from quorate.router.blocking.client import is_refused
-from quorate.router.blocking.handles import Client
+from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import this_thread
 from quorate.router.session.node_requests import unreachable
 

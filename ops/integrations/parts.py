@@ -29,9 +29,9 @@ from uuid import uuid4
 from quorate.ops.integrations import chores
 from quorate.ops.integrations.clients import call_each
 from quorate.primitives.errors import PermissionDenied, TooLarge, Unavailable
-from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.steps import NotApplied, step
-from quorate.router.blocking.handles import Client
+from quorate.primitives.handles.steps import NotApplied, step
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.router.blocking.handles_generated import Client
 
 BYTES_MAX: Final = (64 << 20) + (64 << 10)
 """64 MiB, and room for what a tool wraps them in."""

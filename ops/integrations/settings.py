@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from quorate.ops.integrations.clients import CLIENT_OPTIONS
-from quorate.primitives.limits import TTL_MS_MAX
+from quorate.primitives.wire.limits import TTL_MS_MAX
 
 SECONDS_MAX: Final = TTL_MS_MAX // 1000 - 3600
 """The longest delay or time to live, with room for margins."""

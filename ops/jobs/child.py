@@ -11,10 +11,10 @@ from typing import Final
 
 import trio
 
-from quorate.ops.exits import NO_COMMAND, NO_EXECUTION, Failure, notice
+from quorate.ops.cli.exits import NO_COMMAND, NO_EXECUTION, Failure, notice
+from quorate.ops.cli.signals import name_of
 from quorate.ops.jobs.front import STOPS, Front, Order
 from quorate.ops.jobs.processes import descendants, end_with_parent, reap, stopping
-from quorate.ops.signals import name_of
 
 GRACE_S: Final = 5.0
 """Time from TERM to KILL."""

@@ -22,9 +22,9 @@ from typing import Final, NamedTuple, NoReturn
 
 import trio
 
-from quorate.ops.exits import FAILED, LOST, notice, report
+from quorate.ops.cli.exits import FAILED, LOST, notice, report
+from quorate.ops.cli.signals import describe_exit, keep_exit_codes, not_ignored
 from quorate.ops.jobs.processes import adopt_orphans, descendants, has_job_control, reap, stopping
-from quorate.ops.signals import describe_exit, keep_exit_codes, not_ignored
 
 _NOT_PASSED_ON: Final = {
     signal.SIGKILL, signal.SIGSTOP, signal.SIGCHLD,

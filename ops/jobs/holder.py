@@ -11,12 +11,12 @@ from typing import Final
 
 import trio
 
-from quorate.ops.common import Common, connected, reach
-from quorate.ops.exits import CONDITION, LOST, Failure, UsageError, leaf, notice, one_line
+from quorate.ops.cli.common import Common, connected, reach
+from quorate.ops.cli.exits import CONDITION, LOST, Failure, UsageError, leaf, notice, one_line
 from quorate.ops.jobs.child import Child
 from quorate.ops.jobs.front import STOPS, Front, run_behind_front
 from quorate.primitives.errors import QuorateError, SessionLost
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.holding import Held
 from quorate.router.client.client import Client
 
 SESSION_TIMEOUT_S: Final = 10.0

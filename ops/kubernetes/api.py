@@ -17,8 +17,8 @@ from urllib.parse import quote, urlencode, urlsplit
 import h11
 import trio
 
-from quorate.ops.exits import UsageError
-from quorate.router.dialing import limit_silence
+from quorate.ops.cli.exits import UsageError
+from quorate.router.links.dialing import limit_silence
 from quorate.router.small_files import read_small
 
 Object = dict[str, Any]

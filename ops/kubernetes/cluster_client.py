@@ -8,11 +8,11 @@ from typing import Any, Final
 
 import trio
 
-from quorate.ops.common import administer
-from quorate.ops.exits import UNAVAILABLE, Failure, notice
+from quorate.ops.cli.common import administer
+from quorate.ops.cli.exits import UNAVAILABLE, Failure, notice
 from quorate.primitives.errors import QuorateError
-from quorate.router.certificates import CertificateError, Credentials, Tls
 from quorate.router.client.client import Client, attach
+from quorate.router.tls.certificates import CertificateError, Credentials, Tls
 
 ANSWER_S: Final = 15.0
 """For a node to answer."""

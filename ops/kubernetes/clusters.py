@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from quorate.ops.common import administer
-from quorate.ops.exits import Failure
+from quorate.ops.cli.common import administer
+from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Api, Object, path_of
 from quorate.ops.kubernetes.cluster_client import reached, remove_member
 from quorate.ops.kubernetes.objects import ClusterObjects, check_owner, path_to, selector
@@ -14,7 +14,7 @@ from quorate.ops.kubernetes.outcomes import LOOK_S, SOON_S, Condition, Outcome
 from quorate.ops.kubernetes.removals import Removals
 from quorate.ops.kubernetes.scaling import Seen, next_step
 from quorate.primitives.errors import QuorateError
-from quorate.router.certificates import Tls
+from quorate.router.tls.certificates import Tls
 
 
 class Clusters:

@@ -11,8 +11,8 @@ from typing import Final
 
 import trio
 
-from quorate.ops.common import cancel_when_ended
-from quorate.ops.exits import DONE, INTERRUPTED, explain
+from quorate.ops.cli.common import cancel_when_ended
+from quorate.ops.cli.exits import DONE, INTERRUPTED, explain
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
 from quorate.ops.kubernetes.backups import Backups
 from quorate.ops.kubernetes.clusters import Clusters
@@ -21,7 +21,7 @@ from quorate.ops.kubernetes.objects import GROUP, VERSION
 from quorate.ops.kubernetes.outcomes import Condition, Outcome, status_of
 from quorate.ops.kubernetes.primitives import Primitives
 from quorate.ops.kubernetes.watching import Key, Watched, key_of
-from quorate.router.certificates import Tls
+from quorate.router.tls.certificates import Tls
 from quorate.shards.process.logs import log
 
 Look = Callable[[Object], Awaitable[Outcome]]

@@ -7,11 +7,11 @@ from typing import Final
 
 import trio
 
-from quorate.ops.exits import Failure, notice
+from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Object, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist, remove_member
 from quorate.ops.kubernetes.pods import Place
-from quorate.router.certificates import Tls
+from quorate.router.tls.certificates import Tls
 
 PAUSE_S: Final = 1.0
 API_S: Final = 30.0

@@ -10,7 +10,7 @@ import json
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Object, path_of
 
 GROUP: Final = "quorate.internal"

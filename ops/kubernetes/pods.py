@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from quorate.ops.exits import UsageError
+from quorate.ops.cli.exits import UsageError
 
 _POD: Final = re.compile(r"(?P<set>.+)-(?P<ordinal>0|[1-9]\d*)")
 

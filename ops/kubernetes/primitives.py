@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Api, ApiError, Object, path_of
 from quorate.ops.kubernetes.clusters import Clusters
 from quorate.ops.kubernetes.objects import GROUP, VERSION

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import trio
 
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Api, Object, path_of
 from quorate.ops.kubernetes.objects import VERSION, owned_by
 from quorate.ops.kubernetes.watching import key_of

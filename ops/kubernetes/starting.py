@@ -15,15 +15,15 @@ from typing import Any, Final, NamedTuple
 
 import trio
 
-from quorate.ops.common import administer
-from quorate.ops.exits import Failure, notice
+from quorate.ops.cli.common import administer
+from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
 from quorate.ops.kubernetes.pods import Place
 from quorate.ops.kubernetes.volume import Volume, read_volume
 from quorate.ops.nodes.config import Options, parse_address
-from quorate.router.certificates import Tls
 from quorate.router.client.client import Client
+from quorate.router.tls.certificates import Tls
 from quorate.shards.process.logs import log
 
 PAUSE_S: Final = 2.0
@@ -120,7 +120,7 @@ class Start:
         return {name: f"{self._place.host(one)}:{self._peer_port}" for name, one in ordinals.items()}
 
     def _restore(self, backup: Path) -> None:
-        from quorate.ops.commands.snapshot import restore
+        from quorate.ops.commands.cluster.snapshot import restore
 
         if self._founders > 1:
             raise Failure("--restore needs --founders 1: the other nodes join the restored one")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.shards.store.small_file import SmallFileDamaged, read_small_file
 
 

@@ -11,16 +11,17 @@ from weakref import WeakSet, ref
 
 import trio
 
-from quorate.ops import logs
+from quorate.ops.cli import logs
 from quorate.ops.nodes.replica import ReplicaConfig, checked_config
+from quorate.primitives.public import publish
 from quorate.router.blocking.client import client_of
 from quorate.router.blocking.connection import Sessions
-from quorate.router.blocking.handles import Client
+from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import reached
-from quorate.router.certificates import Credentials
 from quorate.router.client.client import attach
 from quorate.router.client.trio_driver import dial_tcp
-from quorate.router.link import ByteLink, SocketLink
+from quorate.router.links.link import ByteLink, SocketLink
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.node.node_thread import NodeThread
 from quorate.shards.process.config import credentials_of
 
@@ -133,3 +134,6 @@ def _end_client(sessions: ref[Sessions], ended: Future[None]) -> None:
     found, failure = sessions(), ended.exception()
     if found is not None and isinstance(failure, Exception):
         found.connection.fail(failure)
+
+
+publish(Replica, module="quorate.blocking")

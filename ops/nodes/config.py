@@ -1,6 +1,6 @@
 """The settings of a node, from flags and a file, with their checks.
 
-Every mistake raises a :class:`~quorate.ops.exits.Failure` that names the option.
+Every mistake raises a :class:`~quorate.ops.cli.exits.Failure` that names the option.
 """
 
 from __future__ import annotations
@@ -15,16 +15,16 @@ from typing import Final, Literal, NamedTuple, get_args
 import msgspec
 
 from quorate.ops.backups.plan import Plan, parse_plan
-from quorate.ops.exits import Failure
-from quorate.ops.logs import Level
+from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.logs import Level
+from quorate.ops.cli.values import parse_seconds
 from quorate.ops.nodes.own_address import own_address
-from quorate.ops.values import parse_seconds
-from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.etcd_steps import LARGE_WIDTH_MAX
-from quorate.primitives.ids import SLOTS
+from quorate.primitives.types.etcd.wire import LARGE_WIDTH_MAX
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.ids import SLOTS
 from quorate.router.addresses import ANY_IPV6, numeric_address
-from quorate.router.certificates import Tls
+from quorate.router.tls.certificates import Tls
 from quorate.shards.peers.founding import NODES_MAX
 from quorate.shards.peers.membership import LABELS_MAX
 from quorate.shards.ports.settings import EngineSettings

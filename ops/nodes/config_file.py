@@ -1,7 +1,7 @@
 """Reads the TOML file of a node.
 
 It accepts common variations, such as numbers in quotes. Every other mistake raises a
-:class:`~quorate.ops.exits.Failure` that names the key and the remedy.
+:class:`~quorate.ops.cli.exits.Failure` that names the key and the remedy.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from typing import Any, Final, Literal, get_args, get_origin
 
 import msgspec
 
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.toml_files import key_of, read_table
 from quorate.ops.nodes.config import Options, data_directory, is_address
-from quorate.ops.toml_files import key_of, read_table
 
 _NOT_OFFERED: Final = frozenset({"http"})
 """Keys that are reserved for later releases."""

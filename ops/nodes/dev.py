@@ -20,14 +20,14 @@ from urllib.parse import urlencode
 
 import trio
 
-from quorate.ops.exits import DONE, FAILED, INTERRUPTED, USAGE, Failure, leaf, notice, one_line
+from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, USAGE, Failure, leaf, notice, one_line
+from quorate.ops.cli.signals import ENDING, describe_exit, keep_exit_codes, received
 from quorate.ops.nodes.config import Leaders
 from quorate.ops.nodes.supervisor import PAUSE_S, Ended, Event, Ready, Service, Started, supervise
-from quorate.ops.signals import ENDING, describe_exit, keep_exit_codes, received
 from quorate.primitives.errors import QuorateError
-from quorate.router.certificates import Tls
 from quorate.router.client.client import connect
 from quorate.router.lines import write_line
+from quorate.router.tls.certificates import Tls
 
 HOST: Final = "127.0.0.1"
 CERTIFICATES: Final = "certs"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from quorate.ops.exits import UsageError
+from quorate.ops.cli.exits import UsageError
 from quorate.router.addresses import numeric_address
 
 _ADDRESS: Final = re.compile(r"(\[(?P<inner>[^\s\]]+)\]|(?P<host>[^\s:]+))(:\d+)?")

@@ -16,11 +16,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from quorate.ops.exits import Failure, UsageError, notice
+from quorate.ops.cli.exits import Failure, UsageError, notice
 from quorate.ops.nodes.hosts import host_of
 from quorate.router.addresses import numeric_address
-from quorate.router.pem import certificates_in
-from quorate.router.revoked import read_revoked, without_list
+from quorate.router.tls.pem import certificates_in
+from quorate.router.tls.revoked import read_revoked, without_list
 from quorate.shards.store.small_file import sync_directory
 
 CA: Final = "ca"

@@ -10,14 +10,15 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 
-from quorate.ops import logs
-from quorate.ops.exits import Failure
+from quorate.ops.cli import logs
+from quorate.ops.cli.exits import Failure
 from quorate.ops.nodes.config import Leaders, Options, settings
 from quorate.ops.nodes.config_file import read_file
 from quorate.ops.nodes.serve import node_config
-from quorate.primitives.blocks import for_any_task
-from quorate.router.certificates import Tls
+from quorate.primitives.handles.blocks import for_any_task
+from quorate.primitives.public import publish
 from quorate.router.client.client import Client
+from quorate.router.tls.certificates import Tls
 from quorate.shards.node.embedding import LocalNode, local_client, local_node
 from quorate.shards.process.config import NodeConfig, TlsVersion
 
@@ -220,3 +221,6 @@ def _options(config: ReplicaConfig) -> Options:
 
 def _path(given: str | os.PathLike[str] | None) -> str | None:
     return None if given is None else os.fspath(given)
+
+
+publish(Replica, ReplicaConfig)

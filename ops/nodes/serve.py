@@ -12,10 +12,10 @@ from dataclasses import replace
 import trio
 
 from quorate.ops.backups.schedule import Schedule
-from quorate.ops.exits import DONE, INTERRUPTED, Failure, leaf, notice
+from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, leaf, notice
+from quorate.ops.cli.signals import received
 from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import ServiceManager
-from quorate.ops.signals import received
 from quorate.router.lines import write_line
 from quorate.shards.node.node import run_node
 from quorate.shards.ports.settings import EngineSettings

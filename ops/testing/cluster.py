@@ -23,7 +23,7 @@ from quorate.ops.testing.requests import Delete, Flags
 from quorate.shards.process.config import StartError
 
 if TYPE_CHECKING:
-    from quorate.router.blocking import handles as blocking
+    from quorate.router.blocking import handles_generated as blocking
     from quorate.router.client.client import Client
 
 HOST: Final = "127.0.0.1"

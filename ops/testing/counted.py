@@ -14,9 +14,9 @@ from pathlib import Path
 from types import CodeType, FunctionType
 from typing import Final
 
-from quorate.primitives import machine_steps
-from quorate.primitives.machine_rewriting import counting
-from quorate.primitives.state_machine import StateMachine
+from quorate.primitives.types.machine import machine_steps
+from quorate.primitives.types.machine.machine_base import StateMachine
+from quorate.primitives.types.machine.machine_rewriting import counting
 
 _STEPS: Final = "__steps__"
 """The name under which the counting code finds ``machine_steps``."""

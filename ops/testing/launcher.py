@@ -22,7 +22,7 @@ from typing import Final
 
 import msgspec
 
-from quorate.ops.signals import keep_exit_codes
+from quorate.ops.cli.signals import keep_exit_codes
 from quorate.ops.testing.node import run
 from quorate.ops.testing.requests import Delete, Request, Signal, Start, Wait
 

@@ -10,17 +10,19 @@ from typing import Any, Final
 from sortedcontainers import SortedDict
 
 from quorate.ops.testing.counted import Counted
-from quorate.primitives.codec import Key, Value, encode_value, read_key, read_value
 from quorate.primitives.errors import ERRORS, Code, QuorateError
 from quorate.primitives.host.applier import Applied, Applier
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.host.history import read_event
 from quorate.primitives.host.layout import TARGET
-from quorate.primitives.ids import CATALOG_ID, GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.machine_loading import machine_name, register
-from quorate.primitives.machine_steps import caught
-from quorate.primitives.own_machine import MachineMachine, Op, QueryOp
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
+from quorate.primitives.types.machine.machine_base import StateMachine
+from quorate.primitives.types.machine.machine_loading import machine_name, register
+from quorate.primitives.types.machine.machine_steps import caught
+from quorate.primitives.wire.codec import Key, Value, encode_value, read_key, read_value
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     Answer,
     Command,
     Expire,
@@ -36,8 +38,6 @@ from quorate.primitives.records import (
     encode_fire,
     encode_register,
 )
-from quorate.primitives.registry import machines
-from quorate.primitives.state_machine import StateMachine
 
 _SLOT: Final = SlotId(0)
 _EPOCH: Final = 1

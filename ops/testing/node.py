@@ -17,11 +17,11 @@ from typing import Final
 import msgspec
 import trio
 
-from quorate.ops import logs
-from quorate.ops.exits import Failure, leaf, one_line
+from quorate.ops.cli import logs
+from quorate.ops.cli.exits import Failure, leaf, one_line
+from quorate.ops.cli.signals import received
 from quorate.ops.nodes.config import Options, settings
 from quorate.ops.nodes.serve import node_config
-from quorate.ops.signals import received
 from quorate.ops.testing.requests import Start
 from quorate.ops.testing.severing import SeverableNetwork
 from quorate.shards.node.node import run_node

@@ -17,7 +17,7 @@ import pytest
 
 if TYPE_CHECKING:
     from quorate.ops.testing.cluster import Cluster
-    from quorate.router.blocking import handles as blocking
+    from quorate.router.blocking import handles_generated as blocking
     from quorate.router.client.client import Client
 
 _NAME_LENGTH: Final = 64

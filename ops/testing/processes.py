@@ -18,7 +18,7 @@ from typing import Final
 
 import msgspec
 
-from quorate.ops.signals import describe_exit
+from quorate.ops.cli.signals import describe_exit
 from quorate.ops.testing.requests import Flags, Request, Signal, Start, Wait
 from quorate.shards.process.config import SALT_VARIABLE, StartError
 from quorate.shards.store.forks import close_in_children, keep_in_children

@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import trio
 
-from quorate.router.dialing import NO_ANSWER
-from quorate.router.network import CONNECT_S, SYSTEM, NetworkStream, Poller
-from quorate.router.poller import SystemPoller
+from quorate.router.links.dialing import NO_ANSWER
+from quorate.router.links.network import CONNECT_S, SYSTEM, NetworkStream, Poller
+from quorate.router.links.poller import SystemPoller
 
 
 class SeverableNetwork:
@@ -47,7 +47,7 @@ class SeverableNetwork:
         while self._mended is not None:
             await self._mended.wait()
 
-    # --- See quorate.router.network.Network -----------------------------------------------------------
+    # --- See quorate.router.links.network.Network -----------------------------------------------------------
 
     def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
         if self._mended is not None:

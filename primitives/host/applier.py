@@ -19,12 +19,10 @@ from quorate.primitives.host.deleting import Deleting
 from quorate.primitives.host.draining import Draining
 from quorate.primitives.host.ending import Ending
 from quorate.primitives.host.execution import FAILED, Execution
-from quorate.primitives.host.export import SlotExport
 from quorate.primitives.host.history import HISTORY_LIMITS, Histories, History, HistoryLimits
 from quorate.primitives.host.idling import Idling
 from quorate.primitives.host.inspection import Inspection
 from quorate.primitives.host.instances import Instances
-from quorate.primitives.host.joining import join
 from quorate.primitives.host.layout import (
     HOST_ID,
     HOST_TARGET,
@@ -37,17 +35,19 @@ from quorate.primitives.host.layout import (
     host_prefix,
 )
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.host.moves import FROZEN, Moves
+from quorate.primitives.host.moving.export import SlotExport
+from quorate.primitives.host.moving.joining import join
+from quorate.primitives.host.moving.moves import FROZEN, Moves
 from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS, Session, SessionInfo, SessionTable
 from quorate.primitives.host.slots import DueTimer, Frozen, Slots
 from quorate.primitives.host.tables import CacheBudget, Rows, Sink, Tables
 from quorate.primitives.host.timers import is_apart
 from quorate.primitives.host.transactions import Transactions
-from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_LARGE_KEY_SPACES, LEVEL_OF_SUCCESSION
-from quorate.primitives.limits import ANSWERS_STORED_MAX, ROWS_A_COMMAND_MAX, SESSIONS_A_GROUP_MAX
-from quorate.primitives.machine import Machine
-from quorate.primitives.records import (
+from quorate.primitives.replicated.machine import Machine
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import ANSWERS_STORED_MAX, ROWS_A_COMMAND_MAX, SESSIONS_A_GROUP_MAX
+from quorate.primitives.wire.records import (
     FIXED_REVISIONS,
     U32,
     U64,

@@ -20,25 +20,22 @@ from collections.abc import Iterable
 from itertools import islice
 from typing import Any, Final, NamedTuple, cast
 
-from quorate.primitives.arguments import indefinite
-from quorate.primitives.codec import check_name, check_namespace, pack, unpack
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.host.layout import after
-from quorate.primitives.ids import CATALOG_ID, Revision, SlotId
-from quorate.primitives.levels import (
-    LEVEL_OF_REMAINS,
-    LEVEL_OF_TRANSACTIONS,
-)
-from quorate.primitives.limits import (
+from quorate.primitives.levels import LEVEL_OF_REMAINS, LEVEL_OF_TRANSACTIONS
+from quorate.primitives.replicated.arguments import indefinite
+from quorate.primitives.replicated.machine import OK, CatalogContext, Context, Machine, Result, View
+from quorate.primitives.wire.codec import check_name, check_namespace, pack, unpack
+from quorate.primitives.wire.ids import CATALOG_ID, Revision, SlotId
+from quorate.primitives.wire.limits import (
     ARGUMENT_BYTES_MAX,
     PAGE_BYTES_MAX,
     PAGE_ROWS_MAX,
     PARTITIONS_DEFAULT,
     PARTITIONS_MAX,
 )
-from quorate.primitives.machine import OK, CatalogContext, Context, Machine, Result, View
-from quorate.primitives.records import U32, U64, Query, Read, Type
-from quorate.primitives.together import SEPARATOR, check_full_name, shown_name
+from quorate.primitives.wire.records import U32, U64, Query, Read, Type
+from quorate.primitives.wire.together import SEPARATOR, check_full_name, shown_name
 
 NAMES: Final = 0
 """Namespace, a zero byte and name → :class:`Found`."""

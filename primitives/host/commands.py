@@ -16,8 +16,8 @@ from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.transactions import Transactions
 from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
-from quorate.primitives.limits import BATCH_ANSWER_BYTES_MAX
-from quorate.primitives.records import (
+from quorate.primitives.wire.limits import BATCH_ANSWER_BYTES_MAX
+from quorate.primitives.wire.records import (
     ANSWER_HEADER,
     Command,
     CommandBatch,
@@ -27,7 +27,7 @@ from quorate.primitives.records import (
     encode_batch_answer,
     encode_batch_ok,
 )
-from quorate.primitives.transaction_records import APPLIED
+from quorate.primitives.wire.transaction_records import APPLIED
 
 
 class Commands:

@@ -1,10 +1,10 @@
 """Finds machines of users whose replicas come to different results, and stops them.
 
-Here, a machine is a primitive whose class a user wrote; see ``state_machine.py``. The host keeps a *digest*
-of everything that a machine's commands and timers changed and answered. Some seconds after a change, a timer
-takes a *checkpoint*: the digest as of that entry. The group's leader logs its checkpoint, and each replica
-compares it with its own when it applies that record. A replica that differs has both digests logged, and that
-entry stops the machine on all replicas. A machine without changes has no timer.
+Here, a machine is a primitive whose class a user wrote; see ``machine/machine_base.py``. The host keeps a
+*digest* of everything that a machine's commands and timers changed and answered. Some seconds after a change,
+a timer takes a *checkpoint*: the digest as of that entry. The group's leader logs its checkpoint, and each
+replica compares it with its own when it applies that record. A replica that differs has both digests logged,
+and that entry stops the machine on all replicas. A machine without changes has no timer.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from typing import Any, Final, NamedTuple
 
 from xxhash import xxh3_64_digest
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import IDS
 from quorate.primitives.host.context import HostContext
@@ -23,9 +22,10 @@ from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import HOST_TARGET, TARGET, HostTimer
 from quorate.primitives.host.tables import BufferedTable, Tables
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
-from quorate.primitives.machine import Result
-from quorate.primitives.records import U64, Compare, encode_answer
+from quorate.primitives.replicated.machine import Result
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import U64, Compare, encode_answer
 
 CHECK_MS: Final = 3000
 """From a change to the checkpoint, in log time. A checkpoint that no leader has logged is repeated after the

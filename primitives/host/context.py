@@ -8,7 +8,6 @@ from contextlib import contextmanager
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.events import EventKind
 from quorate.primitives.host.history import (
     EVENT_ID,
     HAS_PREVIOUS,
@@ -34,11 +33,12 @@ from quorate.primitives.host.layout import (
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import MovedSlot, Slots
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.limits import LOOK_MS
-from quorate.primitives.machine import CatalogContext, Machine, Result, Table, TableView
-from quorate.primitives.records import ANSWER_HEADER, LETS_GO, U64, encode_answer
+from quorate.primitives.replicated.machine import CatalogContext, Machine, Result, Table, TableView
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import LOOK_MS
+from quorate.primitives.wire.records import ANSWER_HEADER, LETS_GO, U64, encode_answer
 
 WAITER: Final = struct.Struct(">QHQ")
 """Session number, slot and sequence of a deferred command."""

@@ -19,8 +19,8 @@ from typing import Final
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.layout import HostTable, after, host_prefix
 from quorate.primitives.host.tables import Rows, Sink
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.records import U64, encode_answer
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.records import U64, encode_answer
 
 Target = tuple[int, PrimitiveId, int]
 """The slot, primitive and partition of a command."""

@@ -34,9 +34,9 @@ from quorate.primitives.host.layout import (
 )
 from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.records import U64, WAITED, Delete, FinishDeletion, encode_answer
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import U64, WAITED, Delete, FinishDeletion, encode_answer
 
 RETRY_MS: Final = 1000
 """How often the group's leader is reminded of an unfinished deletion, in log time."""

@@ -26,8 +26,8 @@ from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.layout import ATTENDED, HOST_TARGET, OF_TARGET, HostTimer, Mark, target_of
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.machine import OK, Result
-from quorate.primitives.records import LETS_GO, U64, SessionOp, encode_answer
+from quorate.primitives.replicated.machine import OK, Result
+from quorate.primitives.wire.records import LETS_GO, U64, SessionOp, encode_answer
 
 TIMEOUTS_WAITED: Final = 2
 CHECK_MS: Final = 1000

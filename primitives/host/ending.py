@@ -16,8 +16,8 @@ from quorate.primitives.host.layout import HostTable, after
 from quorate.primitives.host.sessions import Session, SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.records import U64
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import U64
 
 STEP_ROWS: Final = 10
 """The minimum cost of a slot or a hold, in rows."""

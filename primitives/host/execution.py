@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.primitives.arguments import BAD_ARGS
 from quorate.primitives.errors import Code
 from quorate.primitives.host.comparing import Comparing
 from quorate.primitives.host.context import WAITER, HostContext
@@ -18,8 +17,9 @@ from quorate.primitives.host.instances import Instance
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.machine import Machine, Result, RowsExceeded
-from quorate.primitives.records import ANSWER_HEADER, encode_answer
+from quorate.primitives.replicated.arguments import BAD_ARGS
+from quorate.primitives.replicated.machine import Machine, Result, RowsExceeded
+from quorate.primitives.wire.records import ANSWER_HEADER, encode_answer
 
 FAILED: Final = object()
 """Stands for the result of a method that failed."""

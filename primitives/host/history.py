@@ -17,14 +17,14 @@ from collections.abc import Container, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from quorate.primitives.binary import u16_at
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.host.deduplication import Target
 from quorate.primitives.host.layout import HOST_TARGET, HostTable, HostTimer, host_prefix
 from quorate.primitives.host.tables import BufferedTable, Sink, Tables
 from quorate.primitives.host.timers import Timers
-from quorate.primitives.ids import PrimitiveId, Revision
-from quorate.primitives.limits import HISTORY_AGE_MS, HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX
+from quorate.primitives.wire.binary import u16_at
+from quorate.primitives.wire.ids import PrimitiveId, Revision
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, HISTORY_BYTES_MAX, HISTORY_EVENTS_MAX
 
 TRIM_EVENTS: Final = 500
 """The most events that one slice removes."""

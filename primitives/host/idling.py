@@ -27,7 +27,7 @@ from quorate.primitives.host.layout import (
 )
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import CATALOG_ID
+from quorate.primitives.wire.ids import CATALOG_ID
 
 NAMES_A_SLICE: Final = 200
 

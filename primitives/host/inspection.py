@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.claims import Claim
 from quorate.primitives.host.catalog import is_listed
 from quorate.primitives.host.context import HOLDER, HostContext
 from quorate.primitives.host.deduplication import Target
@@ -14,8 +13,9 @@ from quorate.primitives.host.instances import Instances
 from quorate.primitives.host.layout import ATTENDED, GROUP_NAMES, HostTable, after
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
-from quorate.primitives.records import U32, U64
+from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import U32, U64
 
 
 class Inspection:

@@ -10,9 +10,9 @@ from quorate.primitives.host.history import History
 from quorate.primitives.host.layout import INTERNAL_ID, TARGET, HostTable, host_prefix, table_prefix
 from quorate.primitives.host.slots import MovedSlot
 from quorate.primitives.host.tables import BufferedTable, Tables
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
-from quorate.primitives.machine import Machine
-from quorate.primitives.records import Type
+from quorate.primitives.replicated.machine import Machine
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
+from quorate.primitives.wire.records import Type
 
 _INSTANCE_BYTES: Final = 460
 """The memory of an instance with its key, without its tables and its configuration."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from quorate.primitives.ids import GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.ids import GROUP_SLOT, PrimitiveId, Revision, SlotId
 
 HOST_ID: Final = PrimitiveId(GROUP_SLOT, Revision(1))
 INTERNAL_ID: Final = PrimitiveId(GROUP_SLOT, Revision(0))

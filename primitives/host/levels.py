@@ -13,10 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.primitives.levels import (
-    LEVEL,
-    LEVEL_OF_ENTRIES,
-)
+from quorate.primitives.levels import LEVEL, LEVEL_OF_ENTRIES
 
 
 class Levels:

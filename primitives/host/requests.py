@@ -8,16 +8,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from quorate.primitives.arguments import indefinite
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.levels import (
-    LEVEL_MIN,
-    LEVEL_OF_HOLDS,
-    LEVEL_OF_TRANSACTIONS,
-)
-from quorate.primitives.limits import INT_MAX, PARTITIONS_MAX, REQUEST_BYTES_MAX
-from quorate.primitives.operations import (
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
+from quorate.primitives.registry import machines
+from quorate.primitives.replicated.arguments import indefinite
+from quorate.primitives.wire.limits import INT_MAX, PARTITIONS_MAX, REQUEST_BYTES_MAX
+from quorate.primitives.wire.operations import (
     Body,
     Boolean,
     Name,
@@ -29,7 +26,7 @@ from quorate.primitives.operations import (
     Text,
     shown,
 )
-from quorate.primitives.records import (
+from quorate.primitives.wire.records import (
     TYPE_AT,
     U64,
     Command,
@@ -40,8 +37,7 @@ from quorate.primitives.records import (
     Type,
     decode_record,
 )
-from quorate.primitives.registry import machines
-from quorate.primitives.together import SEPARATOR
+from quorate.primitives.wire.together import SEPARATOR
 
 
 class _Create(Operation):

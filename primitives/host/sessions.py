@@ -17,10 +17,10 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.deduplication import DeduplicationTable, decode_dedup
 from quorate.primitives.host.layout import HostTable, after, host_prefix
 from quorate.primitives.host.tables import Rows, Sink, Tables
-from quorate.primitives.ids import GROUP_SLOT
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
-from quorate.primitives.records import U16, U64, Register
+from quorate.primitives.wire.ids import GROUP_SLOT
+from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
+from quorate.primitives.wire.records import U16, U64, Register
 
 SESSION_FORMER_KEPT_MS: Final = 600_000
 """How long a group remembers the count of an ended session, in log time. So a repeated or delayed

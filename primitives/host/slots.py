@@ -17,8 +17,8 @@ from quorate.primitives.host.layout import HostTable, after, host_prefix, timer_
 from quorate.primitives.host.sessions import SlotSessions
 from quorate.primitives.host.tables import BufferedTable, Rows, Tables
 from quorate.primitives.host.timers import TimerCount, Timers, read_timer
-from quorate.primitives.ids import GROUP_SLOT
-from quorate.primitives.records import U16, U32, U64, decode_slots, encode_slots
+from quorate.primitives.wire.ids import GROUP_SLOT
+from quorate.primitives.wire.records import U16, U32, U64, decode_slots, encode_slots
 
 _MOVED: Final = struct.Struct(">IBqQ")
 """The row of a slot that was moved: epoch, one of the states below, offset of its time, and the revision at

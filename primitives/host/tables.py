@@ -15,8 +15,8 @@ from typing import Final, NamedTuple, NoReturn, Protocol
 
 from sortedcontainers import SortedList
 
-from quorate.primitives import machine
 from quorate.primitives.host.layout import after as following
+from quorate.primitives.replicated import machine
 
 _ABSENT: Final = bytes(bytearray(b"absent"))
 """Stands for "not in this dict". Compare it by identity: a row may have the same bytes."""

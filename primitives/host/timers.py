@@ -13,7 +13,7 @@ from typing import Final
 
 from quorate.primitives.host.layout import TARGET, HostTable, host_prefix
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import GROUP_SLOT
+from quorate.primitives.wire.ids import GROUP_SLOT
 
 _HANDLE: Final = struct.Struct(">QQ")
 _DEADLINE: Final = struct.Struct(">Q")

@@ -14,12 +14,12 @@ from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import FAILED_TEXT, Execution
 from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
 from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
-from quorate.primitives.limits import REQUEST_BYTES_MAX
-from quorate.primitives.machine import OK, Result, RowsExceeded
-from quorate.primitives.records import BadRecord
-from quorate.primitives.transaction_records import (
+from quorate.primitives.replicated.machine import OK, Result, RowsExceeded
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
+from quorate.primitives.wire.records import BadRecord
+from quorate.primitives.wire.transaction_records import (
     APPLIED,
     FAILURE,
     Part,

@@ -4,5 +4,5 @@
 - ``blocks.py``: ``async with`` blocks and iterations that tasks of that thread are in for other threads
 - ``remote.py``: what all blocking handles, locks and listings share
 - ``client.py``: ``connect``
-- ``handles.py``: the blocking classes. ``generator.py`` writes them from the async ones
+- ``handles_generated.py``: the blocking classes. ``generator.py`` writes them from the async ones
 """

@@ -11,7 +11,7 @@ from typing import Any, Final, Self
 import trio
 
 from quorate.primitives.errors import ClientClosed, QuorateError
-from quorate.primitives.holding import Held, Interrupted
+from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.connection import CLOSED, Connection
 from quorate.router.client.deliveries import DELIVERY, Delivery
 

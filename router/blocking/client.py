@@ -7,10 +7,10 @@ from functools import partial
 
 from quorate.router.addresses import VARIABLE, parse_url
 from quorate.router.blocking.connection import Attach, Sessions
-from quorate.router.blocking.handles import Client
+from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.uwsgi import check_uwsgi
-from quorate.router.certificates import Tls
 from quorate.router.client.client import connect as connect_async
+from quorate.router.tls.certificates import Tls
 
 
 def connect(

@@ -19,10 +19,10 @@ from weakref import WeakSet
 
 import trio
 
-from quorate.primitives.callers import CALLER
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, QuorateError, SessionLost, Unavailable
-from quorate.primitives.handle import Handle, together
-from quorate.primitives.holding import RELEASE_SECONDS, Held
+from quorate.primitives.handles.callers import CALLER
+from quorate.primitives.handles.handle import Handle, together
+from quorate.primitives.handles.holding import RELEASE_SECONDS, Held
 from quorate.router.blocking.waits import reached
 from quorate.router.client.client import Client
 from quorate.router.client.deliveries import DELIVERY, Delivery

@@ -1,4 +1,4 @@
-"""Writes ``handles.py``, the blocking classes, from the async ones, for ``make generated``.
+"""Writes ``handles_generated.py``, the blocking classes, from the async ones, for ``make generated``.
 
 It begins with ``Client`` and follows what its methods return. So a class, a method or an argument that is new
 in the async client is new in the blocking one without a line here.
@@ -13,16 +13,16 @@ import textwrap
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
-from inspect import getmodule, getsource
+from inspect import getsource
 from pathlib import Path
-from types import ModuleType
 from typing import Any, Final, NamedTuple
 
+from quorate.primitives.public import home
 from quorate.router.blocking import remote
 from quorate.router.blocking.source_text import WIDTH, import_line, method, source
 from quorate.router.client.client import Client
 
-OUTPUT: Final = Path(__file__).with_name("handles.py")
+OUTPUT: Final = Path(__file__).with_name("handles_generated.py")
 COMMAND: Final = "make generated"
 HEAD: Final = f'''\
 """The blocking classes. Written by ``generator.py`` from the async ones: do not edit, but run
@@ -33,6 +33,8 @@ HEAD: Final = f'''\
 
 from __future__ import annotations
 '''
+TAIL: Final = 'publish(*(globals()[name] for name in __all__), module="quorate.blocking")\n'
+_HIDDEN: Final = {"ClientBase", "Openers", "Remote", "Transacting", "TypedOpeners"}
 ITERATORS: Final = ("AsyncIterator", "AsyncGenerator", "AsyncIterable")
 BLOCKS: Final = ("AbstractAsyncContextManager", "AsyncContextManager")
 CALLS: Final = ("Awaitable", "Coroutine")
@@ -59,8 +61,7 @@ class Module(NamedTuple):
 @cache
 def module_of(thing: Any) -> Module:
     """The module in which a class is defined."""
-    module = getmodule(thing)
-    assert isinstance(module, ModuleType)
+    module = import_module(home(thing))
     tree = ast.parse(getsource(module))
     imports = {
         alias.asname or alias.name: (node.module or "", alias.name)
@@ -72,11 +73,11 @@ def module_of(thing: Any) -> Module:
 
 def is_async(kind: object) -> bool:
     """Whether a class has public methods that wait, so that it needs a blocking twin."""
-    if not isinstance(kind, type) or not kind.__module__.startswith("quorate."):
+    if not isinstance(kind, type) or not home(kind).startswith("quorate."):
         return False
     return any(
         isinstance(node, ast.AsyncFunctionDef) and (not node.name.startswith("_") or node.name == "__anext__")
-        for base in kind.__mro__ if base.__module__.startswith("quorate.")
+        for base in kind.__mro__ if home(base).startswith("quorate.")
         for node in module_of(base).node(base).body
     )
 
@@ -93,7 +94,7 @@ class Writer:
         self.classes: Final[dict[str, str]] = {}
         """The text of each class by its name, bases first."""
         self._waiting: Final[list[type]] = [Client]
-        self._imports: Final[set[tuple[str, str]]] = set()
+        self._imports: Final[set[tuple[str, str]]] = {("quorate.primitives.public", "publish")}
         self._by_hand: Final[set[str]] = set()
 
     def text(self) -> str:
@@ -108,11 +109,11 @@ class Writer:
         others = sorted(by_module.keys() - set(ours))
         lines = [import_line(module, by_module[module]) for module in others] + [""]
         lines += [import_line(module, by_module[module]) for module in ours]
-        names = sorted({*self.classes, *self._by_hand} - {"ClientBase", "Openers", "Remote", "Transacting"})
+        names = sorted({*self.classes, *self._by_hand} - _HIDDEN)
         listed = textwrap.fill(", ".join(f'"{name}"' for name in names), WIDTH - 4, initial_indent="    ",
                                subsequent_indent="    ")
         everything = f"__all__ = [\n{listed},\n]\n"
-        return "\n".join([HEAD, *lines, "", everything, "", "\n\n".join(self.classes.values())])
+        return "\n".join([HEAD, *lines, "", everything, "", "\n\n".join([*self.classes.values(), TAIL])])
 
     # --- Classes --------------------------------------------------------------------------------------
 
@@ -134,7 +135,7 @@ class Writer:
         found: list[str] = []
         module = module_of(kind)
         for base, node in zip(kind.__bases__, module.node(kind).bases or [ast.Name("object")], strict=False):
-            if base is object or not base.__module__.startswith("quorate."):
+            if base is object or not home(base).startswith("quorate."):
                 continue
             if is_by_hand(base):
                 if isinstance(node, ast.Subscript):  # Its parameter is a class, and has to come first.
@@ -383,7 +384,7 @@ _WORDS: Final = (
 )
 _TASK_WORDS: Final = 2
 """The last of them are about an event loop's tasks."""
-_OWN_TASKS: Final = "quorate.primitives.work_queue"
+_OWN_TASKS: Final = "quorate.primitives.types.work_queue.handle"
 """In this module, tasks are those of a work queue."""
 
 

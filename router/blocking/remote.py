@@ -15,13 +15,13 @@ from weakref import finalize
 
 import trio
 
-from quorate.primitives import holding
-from quorate.primitives.callers import Entry, OpenBlocks
-from quorate.primitives.gathering import Gathering
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.position import Position
-from quorate.primitives.steps import Step, to_step
-from quorate.primitives.watch import Event
+from quorate.primitives.handles import holding
+from quorate.primitives.handles.callers import Entry, OpenBlocks
+from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.steps import Step, to_step
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
 from quorate.router.blocking.connection import Call, Connection, Opening, Sessions, check_timeout
 

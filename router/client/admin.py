@@ -8,12 +8,12 @@ from typing import Any, Final
 
 import anyio
 
-from quorate.primitives.codec import check_namespace, decode_value
 from quorate.primitives.errors import Code, Overloaded, PermissionDenied, QuorateError, Unavailable
 from quorate.primitives.host.catalog import decode_found
-from quorate.primitives.ids import GroupId, PrimitiveId
 from quorate.primitives.registry import names
-from quorate.primitives.together import check_full_name
+from quorate.primitives.wire.codec import check_namespace, decode_value
+from quorate.primitives.wire.ids import GroupId, PrimitiveId
+from quorate.primitives.wire.together import check_full_name
 from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call

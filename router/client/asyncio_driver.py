@@ -15,9 +15,7 @@ from typing import Any, Final
 
 import anyio
 
-from quorate.primitives.records import Answer
-from quorate.router.asynciolink import AsyncioLink, dial_tcp, runs_here
-from quorate.router.certificates import Credentials
+from quorate.primitives.wire.records import Answer
 from quorate.router.client.driver import (
     CONNECT_SECONDS,
     DIAL_SECONDS,
@@ -30,9 +28,11 @@ from quorate.router.client.driver import (
     running_drivers,
 )
 from quorate.router.client.outages import Tell, refresh
-from quorate.router.dialing import NO_ANSWER, plain_reason
+from quorate.router.links.asynciolink import AsyncioLink, dial_tcp, runs_here
+from quorate.router.links.dialing import NO_ANSWER, plain_reason
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
+from quorate.router.tls.certificates import Credentials
 
 Dial = Callable[[str], Awaitable[AsyncioLink]]
 """Connects to the node at ``host:port``; may be cancelled. Raises ``OSError``, and ``TimeoutError`` if

@@ -13,7 +13,7 @@ from opentelemetry import trace
 from opentelemetry.trace import Span, SpanKind, StatusCode, TraceFlags
 
 from quorate.primitives.host.requests import NAMES, command, query
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.records import Answer
 from quorate.router.client.exporting import tracer
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call, CallKind

@@ -7,15 +7,15 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
-from quorate.primitives.callers import current_callers
-from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import Code, QuorateError, Unavailable
+from quorate.primitives.handles.callers import current_callers
+from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.catalog import Listed, decode_listed
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import SessionOp
-from quorate.primitives.reference import Reference
 from quorate.primitives.registry import names
-from quorate.primitives.together import check_full_name, split_name
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import SessionOp
+from quorate.primitives.wire.together import check_full_name, split_name
 from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call

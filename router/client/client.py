@@ -12,18 +12,18 @@ from random import Random, SystemRandom
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from quorate.primitives.blocks import for_any_task
-from quorate.primitives.codec import check_name, check_namespace, decode_value
 from quorate.primitives.errors import InvariantViolation, ProtocolError, SessionLost, Unavailable
-from quorate.primitives.gathering import Gathering
-from quorate.primitives.handle import ReadLevel
-from quorate.primitives.position import Position
-from quorate.primitives.records import Answer
-from quorate.primitives.reference import Reference
-from quorate.primitives.together import KEY, SEPARATOR
-from quorate.primitives.watch import BUFFER_BYTES, WatchPort
+from quorate.primitives.handles.blocks import for_any_task
+from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.handles.handle import ReadLevel
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
+from quorate.primitives.public import publish
+from quorate.primitives.wire.codec import check_name, check_namespace, decode_value
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import Answer
+from quorate.primitives.wire.together import KEY, SEPARATOR
 from quorate.router.addresses import VARIABLE, parse_url
-from quorate.router.certificates import Credentials, Tls, with_environment
 from quorate.router.client.admin import Administrator
 from quorate.router.client.catalog import Catalog, Listing
 from quorate.router.client.driver import ClientDriver, StateFeed, boottime_ms
@@ -38,10 +38,11 @@ from quorate.router.session.core import SessionCore
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import partition_of_key, slot_of_partition
+from quorate.router.tls.certificates import Credentials, Tls, with_environment
 from quorate.router.tokens import TokenSource, find_token
 
 if TYPE_CHECKING:
-    from quorate.primitives.lock import Locks
+    from quorate.primitives.types.lock.handle import Locks
     from quorate.router.client.asyncio_driver import AsyncioDriver
     from quorate.router.client.call_spans import CallTracer
     from quorate.router.client.trio_driver import TrioDriver
@@ -308,9 +309,9 @@ class Client(Openers):
     # --- Several locks --------------------------------------------------------------------------------
 
     def locks(self, *names: str, namespace: str | None = None, delay: float | None = None) -> Locks:
-        """The locks ``names``, to hold all of them or none; see :class:`~quorate.primitives.lock.Locks`.
+        """The locks ``names``, to hold all of them or none; see :class:`~quorate.Locks`.
         ``delay`` is as for :meth:`lock`."""
-        from quorate.primitives.lock import Locks
+        from quorate.primitives.types.lock.handle import Locks
 
         return Locks(self, self._namespace if namespace is None else namespace, names, delay)
 
@@ -369,7 +370,7 @@ class Client(Openers):
         """
         return self._driver
 
-    # --- For handles: primitives.handle.ClientPort ----------------------------------------------------
+    # --- For handles: primitives.handles.handle.ClientPort --------------------------------------------
 
     def command(
         self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
@@ -557,3 +558,6 @@ class Client(Openers):
         self._driver.begin()
         await self._driver.outcome(self._core.node_requests.shard_map(everywhere=True))
         return self._map()
+
+
+publish(Client, Session)

@@ -30,7 +30,7 @@ from quorate.primitives.errors import (
     QuorateError,
     SessionLost,
 )
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.records import Answer
 from quorate.router.client.deliveries import DELIVERY
 from quorate.router.client.holds import Holds
 from quorate.router.client.leases import Guards

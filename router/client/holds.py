@@ -15,11 +15,11 @@ from types import TracebackType
 from typing import Final, Protocol
 from weakref import ref
 
-from quorate.primitives.callers import current_callers
 from quorate.primitives.errors import ClientClosed, Code, Overloaded
-from quorate.primitives.handle import Cancellable, LeaseState
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.records import SessionOp
+from quorate.primitives.handles.callers import current_callers
+from quorate.primitives.handles.handle import Cancellable, LeaseState
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.records import SessionOp
 from quorate.router.client.leases import Clock, Guards, HeldLease, LeaseGuard
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Final
 
-from quorate.primitives.handle import Cancellable
+from quorate.primitives.handles.handle import Cancellable
 from quorate.router.session.leases import SlotLease
 
 Clock = Callable[[], int]

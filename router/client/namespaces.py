@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 
 import anyio
 
-from quorate.primitives.codec import check_namespace, decode_value
 from quorate.primitives.errors import Code, Overloaded, ProtocolError, TypeMismatch, Unavailable
-from quorate.primitives.ids import GroupId
-from quorate.primitives.reference import Reference
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.wire.codec import check_namespace, decode_value
+from quorate.primitives.wire.ids import GroupId
 from quorate.router.client.admin import ASKED_AT_ONCE, PAUSE_S
 from quorate.router.client.catalog import Catalog
 from quorate.router.client.driver import ClientDriver

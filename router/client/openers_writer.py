@@ -1,15 +1,14 @@
 """Writes what type checkers and editors need to know of each registered type, for ``make generated``.
 
-That is its method in ``openers.py``, with the options of the handle's ``__init__``, and its names in
-``quorate/__init__.py``.
+That is its method in ``openers_generated.py``, with the options of the handle's ``__init__``, and its names
+in ``quorate/_names_generated.py``.
 """
 
 from __future__ import annotations
 
 import ast
 import builtins
-import re
-from collections.abc import Iterable
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,11 +16,29 @@ from quorate.primitives.registry import TYPES, PrimitiveType, handle
 from quorate.router.blocking.generator import module_of
 from quorate.router.blocking.source_text import method, source
 
-OPENERS: Final = Path(__file__).with_name("openers.py")
-PACKAGE: Final = Path(__file__).resolve().parents[2] / "quorate" / "__init__.py"
-MARK: Final = "    # --- One method for each type, written by openers_writer.py"
+OPENERS: Final = Path(__file__).with_name("openers_generated.py")
+PACKAGE: Final = Path(__file__).resolve().parents[2] / "quorate" / "_names_generated.py"
+OPENERS_HEAD: Final = '''\
+"""A client's method for each type. Do not edit: ``make generated`` writes it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, cast
+
+from quorate.primitives.handles.handle import LINEARIZABLE, Handle, ReadLevel
+
+if TYPE_CHECKING:
+{imports}
+
+class TypedOpeners:
+    """One method for each type, which returns a handle."""
+
+    open: Callable[..., Handle]
+'''
+PACKAGE_HEAD: Final = '"""The public names, for type checkers. Do not edit: ``make generated`` writes it."""'
 KNOWN: Final = ("LINEARIZABLE", "ReadLevel")
-"""What options may name besides Python's own types: ``openers.py`` imports it."""
+"""What options may name besides Python's own types: the generated file imports it."""
 
 
 def opener(found: PrimitiveType) -> str:
@@ -42,7 +59,7 @@ def opener(found: PrimitiveType) -> str:
         parameters.append(text if default is None else f"{text} = {source(default)}")
         arguments.append(f"{one.arg}={one.arg}")
     noun = found.name.replace("_", " ")
-    text = f'        """The {noun} ``name``; see :class:`~{found.module}.{found.handle}`."""\n'
+    text = f'        """The {noun} ``name``; see :class:`~quorate.{found.handle}`."""\n'
     body = f'return cast("{found.handle}", self.open({", ".join(arguments)}))'
     return method(found.name, parameters, found.handle, text, body)
 
@@ -55,44 +72,23 @@ def _check_names(found: PrimitiveType, part: ast.expr | None) -> None:
             )
 
 
-def openers(text: str) -> str:
-    """``openers.py`` with the methods of all registered types."""
-    lines = [f"from {found.module} import {found.handle}" for found in TYPES]
-    head = _with_imports(text[: text.index(MARK)], lines)
-    rule = f"{MARK} ".ljust(110, "-")
-    return f"{head}{rule}\n{''.join(opener(found) for found in TYPES)}"
+def openers() -> str:
+    """The module with the methods of all registered types."""
+    imports = sorted(f"    from {found.module} import {found.handle}\n" for found in TYPES)
+    return OPENERS_HEAD.format(imports="".join(imports)) + "".join(opener(found) for found in TYPES)
 
 
-def package(text: str) -> str:
-    """``quorate/__init__.py`` with the names of all registered types."""
-    return _with_imports(text, (
-        f"from {found.module} import {name} as {name}"
-        for found in TYPES for name in (found.handle, *found.exports)
-    ))
-
-
-def _with_imports(text: str, lines: Iterable[str]) -> str:
-    """Replaces the imports from registered types' modules in the block for type checkers."""
-    start = text.index("if TYPE_CHECKING:")
-    start = text.index("\n", start) + 1
-    end = text.index("\n\n", start) + 1
-    modules = {found.module for found in TYPES}
-    kept = [line.strip() for line in text[start:end].splitlines() if line.split()[1] not in modules]
-    ordered = sorted({*kept, *lines}, key=_place)
-    return text[:start] + "".join(f"    {line}\n" for line in ordered) + text[end:]
-
-
-def _place(line: str) -> tuple[str, bool, str]:
-    """Orders imports as ruff does: constants before other names."""
-    found = re.match(r"from (\S+) import (\w+)", line)
-    assert found is not None, f"one import in each line, please: {line}"
-    return found[1], not found[2].isupper(), found[2]
+def package() -> str:
+    """The module with all public names, in ruff's order: constants first."""
+    where = import_module("quorate")._WHERE
+    names = sorted(where, key=lambda name: (where[name], not name.isupper(), name))
+    return f"{PACKAGE_HEAD}\n\n" + "".join(f"from {where[name]} import {name} as {name}\n" for name in names)
 
 
 def main() -> None:
     """Writes both files."""
-    for path, write in ((OPENERS, openers), (PACKAGE, package)):
-        path.write_text(write(path.read_text(encoding="utf-8")), encoding="utf-8")
+    OPENERS.write_text(openers(), encoding="utf-8")
+    PACKAGE.write_text(package(), encoding="utf-8")
 
 
 if __name__ == "__main__":

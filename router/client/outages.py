@@ -10,8 +10,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
-from quorate.router.certificates import CertificateError, Credentials
 from quorate.router.session.node_requests import unreachable
+from quorate.router.tls.certificates import CertificateError, Credentials
 
 PATIENCE_MS: Final = 2000
 """An outage is reported after this time, or once every address has refused. One of several nodes may be down

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.primitives.codec import check_name
-from quorate.primitives.handle import ClientPort, Handle
-from quorate.primitives.together import KEY, full_name
+from quorate.primitives.handles.handle import ClientPort, Handle
+from quorate.primitives.public import publish
+from quorate.primitives.wire.codec import check_name
+from quorate.primitives.wire.together import KEY, full_name
 from quorate.router.client.openers import Openers
 
 
@@ -34,3 +35,6 @@ class Together(Openers):
 
     def __repr__(self) -> str:
         return f"<together {self.key}>"
+
+
+publish(Together)

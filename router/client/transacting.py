@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, TypeVar, overload
 
-from quorate.primitives.handle import ClientPort
-from quorate.primitives.steps import Step, to_step
+from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.steps import Step, to_step
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -59,6 +59,8 @@ class Transacting:
         A transaction that is cancelled may have taken effect, like any write. The client then gives back the
         locks, tasks and elements that it took.
         """
-        from quorate.primitives.transaction import Transaction  # It loads the descriptions of all types.
+        from quorate.primitives.handles.transaction import (
+            Transaction,  # It loads the descriptions of all types.
+        )
 
         return await Transaction(self._sender(), [to_step(one) for one in steps]).run()

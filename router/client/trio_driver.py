@@ -11,10 +11,9 @@ from typing import Any, ClassVar, Final
 
 import trio
 
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.records import Answer
 from quorate.router import interrupts
 from quorate.router.addresses import split_address
-from quorate.router.certificates import Credentials
 from quorate.router.client.driver import (
     CONNECT_SECONDS,
     DIAL_SECONDS,
@@ -26,13 +25,14 @@ from quorate.router.client.driver import (
     running_drivers,
 )
 from quorate.router.client.outages import Tell, refresh
-from quorate.router.dialing import NO_ANSWER, plain_reason
 from quorate.router.interrupts import uninterrupted
-from quorate.router.link import ByteLink, LinkLost, SocketLink
-from quorate.router.network import SYSTEM, open_stream
+from quorate.router.links.dialing import NO_ANSWER, plain_reason
+from quorate.router.links.link import ByteLink, LinkLost, SocketLink
+from quorate.router.links.network import SYSTEM, open_stream
+from quorate.router.links.tlslink import dial_secured
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
-from quorate.router.tlslink import dial_secured
+from quorate.router.tls.certificates import Credentials
 
 interrupts.protect()
 

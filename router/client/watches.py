@@ -7,9 +7,9 @@ from types import TracebackType
 from typing import Any, Final
 
 from quorate.primitives.errors import ClientClosed
-from quorate.primitives.position import Position
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import StreamEvent
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import StreamEvent
+from quorate.primitives.wire.position import Position
 from quorate.router.client.driver import ClientDriver
 from quorate.router.interrupts import uninterrupted
 from quorate.router.session.streams import SessionWatch
@@ -20,7 +20,7 @@ _BATCH_MAX: Final = 64
 
 @uninterrupted
 class ClientWatch:
-    """Implements ``quorate.primitives.watch.WatchPort``."""
+    """Implements ``quorate.primitives.handles.watch.WatchPort``."""
 
     __slots__ = ("_batch", "_closed", "_driver", "_options", "_ref", "_sleeper", "_thread", "_watch")
 

@@ -14,9 +14,10 @@ from quorate.primitives.errors import (
     SessionLost,
     UpgradeNeeded,
 )
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, SlotId
-from quorate.primitives.position import Position
-from quorate.primitives.records import (
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, SlotId
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import (
     COMMAND_HEADER,
     Answer,
     Read,
@@ -26,7 +27,6 @@ from quorate.primitives.records import (
     join_command,
     query_header,
 )
-from quorate.primitives.reference import Reference
 from quorate.router.session.leases import LeaseClock
 from quorate.router.session.settings import Random, SessionSettings
 from quorate.router.shardmap import ShardMap

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.primitives.codec import pack
+from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
-from quorate.primitives.records import SessionOp, Type
-from quorate.primitives.reference import Reference
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import SessionOp, Type
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind
 from quorate.router.session.dispatcher import Dispatcher
 

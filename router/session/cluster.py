@@ -5,17 +5,17 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, PermissionDenied, ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.succession import is_successor
-from quorate.router.connection import accept_welcome, decode_refused, decode_welcome
-from quorate.router.frames import FrameKind, malformed
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.succession import is_successor
 from quorate.router.session.calls import SessionContext
 from quorate.router.session.connections import Connections
 from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
+from quorate.router.wire.connection import accept_welcome, decode_refused, decode_welcome
+from quorate.router.wire.frames import FrameKind, malformed
 
 _FATAL: Final = frozenset(("version", "protocol"))
 """Codes of refusals that a retry cannot change."""

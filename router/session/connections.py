@@ -6,19 +6,19 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.limits import SHARED_FRAME_BYTES_MAX
-from quorate.router.connection import JOINS, TRACES, encode_hello
-from quorate.router.frames import (
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import SHARED_FRAME_BYTES_MAX
+from quorate.router.session.calls import Call, Trace
+from quorate.router.session.routes import NodeLink, Routes
+from quorate.router.session.settings import Random, SessionSettings
+from quorate.router.wire.connection import JOINS, TRACES, encode_hello
+from quorate.router.wire.frames import (
     REQUEST_OVERHEAD_BYTES,
     FrameKind,
     encode_control,
     join_requests,
     request_head,
 )
-from quorate.router.session.calls import Call, Trace
-from quorate.router.session.routes import NodeLink, Routes
-from quorate.router.session.settings import Random, SessionSettings
 
 TRACES_A_FRAME_MAX: Final = 64
 """Further requests of the same moment are not traced on the node."""

@@ -19,13 +19,11 @@ from quorate.primitives.errors import (
     QuorateError,
     hinted_ms,
 )
-from quorate.primitives.handle import LINEARIZABLE, Causal, LeaseState, ReadLevel, Stale, check_read
-from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId
-from quorate.primitives.position import Position
-from quorate.primitives.records import U32, Answer, Read
-from quorate.primitives.reference import Reference
-from quorate.router.connection import JOINS, MOVES
-from quorate.router.frames import AnswerReader, FrameKind, NoFrame, decode_control
+from quorate.primitives.handles.handle import LINEARIZABLE, Causal, LeaseState, ReadLevel, Stale, check_read
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U32, Answer, Read
 from quorate.router.session.calls import Call, CallKind, SessionContext, error_of
 from quorate.router.session.catalog import CatalogRequests
 from quorate.router.session.cluster import ClusterUpdates
@@ -43,6 +41,8 @@ from quorate.router.session.settings import Random, SessionSettings
 from quorate.router.session.streams import SessionWatch
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
+from quorate.router.wire.connection import JOINS, MOVES
+from quorate.router.wire.frames import AnswerReader, FrameKind, NoFrame, decode_control
 
 _ROUTING: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.UNAVAILABLE))
 ANOTHER_PORT: Final = "it speaks another protocol; connect to the address of its --listen"

@@ -5,12 +5,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import Code, InvariantViolation, Overloaded, TooLarge
-from quorate.primitives.ids import GROUP_SLOT, GroupId
-from quorate.primitives.limits import ARGUMENT_BYTES_MAX
-from quorate.primitives.position import Position
-from quorate.primitives.reference import Reference
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX
+from quorate.primitives.wire.position import Position
 from quorate.router.session.calls import Call, CallKind, SessionContext
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.names import NameResolver

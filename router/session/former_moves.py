@@ -12,9 +12,9 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.errors import Code, SessionLost
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import Answer
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call, SessionContext, session_lost
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.pipelines import Pipeline

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GROUP_SLOT, GroupId
-from quorate.primitives.position import REVISION_GAP
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
+from quorate.primitives.wire.position import REVISION_GAP
+from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call, CallKind, CallQueue, QueryEncoder, QueryQueue, SessionContext
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.former_moves import FormerMoves

@@ -11,8 +11,8 @@ from __future__ import annotations
 from typing import Final, NamedTuple, Protocol
 
 from quorate.primitives.errors import QuorateError, Unavailable, WatchOverflow
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call, CallKind
 from quorate.router.session.connections import Connections
 from quorate.router.session.routes import NodeLink

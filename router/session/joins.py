@@ -2,8 +2,8 @@
 
 The client's row in such a slot, with all that it holds, has a lease that nobody renews. The client trusts it
 for as long as the former group had confirmed. Before that time is over, a JOIN passes the row to the client's
-own registration (``primitives/host/joining.py``), and the slot's commands go on with the same numbers. The
-row of an idle slot is left to expire. If the client uses the slot later, a JOIN begins a new incarnation.
+own registration (``primitives/host/moving/joining.py``), and the slot's commands go on with the same numbers.
+The row of an idle slot is left to expire. If the client uses the slot later, a JOIN begins a new incarnation.
 
 Whatever becomes of a slot here, the client's other slots are not concerned. ``tests/models/moved_lease.py``
 has the rules.
@@ -13,11 +13,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import Code
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.ids import GroupId, SlotId
-from quorate.primitives.records import Answer, SessionOp, Type
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GroupId, SlotId
+from quorate.primitives.wire.records import Answer, SessionOp, Type
 from quorate.router.session.calls import Call, CallKind, SessionContext, client_closed
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.leases import LeaseClock

@@ -10,15 +10,15 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, MutableMapping
 from typing import Any, Final
 
-from quorate.primitives.ids import GROUP_SLOT, SLOTS, GroupId
-from quorate.primitives.limits import KEEPALIVE_LEASES_MAX
-from quorate.router.connection import MOVES
-from quorate.router.frames import FrameKind, encode_control, malformed
+from quorate.primitives.wire.ids import GROUP_SLOT, SLOTS, GroupId
+from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.registrations import Registration, RegistrationState
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
+from quorate.router.wire.connection import MOVES
+from quorate.router.wire.frames import FrameKind, encode_control, malformed
 
 
 class Keepalives:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.handle import LeaseState
+from quorate.primitives.handles.handle import LeaseState
 from quorate.router.session.settings import SessionSettings
 
 

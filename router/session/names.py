@@ -10,7 +10,6 @@ import struct
 from collections import OrderedDict
 from typing import Final
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import (
     BadPosition,
     Code,
@@ -20,13 +19,14 @@ from quorate.primitives.errors import (
     TypeMismatch,
     Unavailable,
 )
+from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.host.catalog import CatalogOp, Found, create_arguments, decode_found, mismatch_text
-from quorate.primitives.ids import PrimitiveId, SlotId
-from quorate.primitives.limits import PARTITIONS_DEFAULT
-from quorate.primitives.records import U64, WAITED, Answer, Type
-from quorate.primitives.reference import Reference, Resolved
 from quorate.primitives.registry import handle, names
-from quorate.primitives.together import shown_name
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import PrimitiveId, SlotId
+from quorate.primitives.wire.limits import PARTITIONS_DEFAULT
+from quorate.primitives.wire.records import U64, WAITED, Answer, Type
+from quorate.primitives.wire.together import shown_name
 from quorate.router.session.calls import Call, CallKind, CallQueue, SessionContext
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import partition_of_key, slot_of_name, slot_of_partition

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code, OutcomeUnknown, Unavailable
-from quorate.primitives.ids import Revision
-from quorate.primitives.records import Answer
-from quorate.router.connection import State
-from quorate.router.frames import FrameKind, encode_control, malformed
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import Revision
+from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, error_of
 from quorate.router.session.connections import Connections
 from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.session.routes import NodeLink
+from quorate.router.wire.connection import State
+from quorate.router.wire.frames import FrameKind, encode_control, malformed
 
 _STATUS: Final = 0
 _ADMIN: Final = 1
@@ -72,7 +72,7 @@ class NodeRequests:
 
     def reach(self, now_ms: int, *, token: Any = None) -> Call:
         """Starts waiting for a connection to any node. Unlike other calls, this one fails with
-        :class:`~quorate.primitives.errors.Unavailable` as soon as every address has refused."""
+        :class:`~quorate.Unavailable` as soon as every address has refused."""
         call = self._begin(Call(CallKind.STATUS, _REACH, 0, NO_ARGUMENTS, b""), token)
         if self._connections.routes.nodes:
             self.send(now_ms)

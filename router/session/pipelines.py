@@ -13,8 +13,8 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from quorate.primitives.limits import BATCH_COMMANDS_MAX
-from quorate.primitives.records import SessionOp, Type, command_head
+from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
+from quorate.primitives.wire.records import SessionOp, Type, command_head
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, CallQueue
 from quorate.router.session.leases import SlotLease
 

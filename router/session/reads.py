@@ -13,8 +13,8 @@ from typing import Final
 from xxhash import xxh3_64_intdigest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import U32, Answer, Read
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import U32, Answer, Read
 from quorate.router.session.calls import Call, CallQueue, QueryEncoder, SessionContext, error_of
 from quorate.router.session.connections import Connections, Outgoing
 from quorate.router.session.groups import GroupSession

@@ -13,9 +13,9 @@ from enum import Enum
 from typing import Final
 
 from quorate.primitives.errors import Code, InvariantViolation, SessionLost
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.ids import GROUP_SLOT, GroupId, SlotId
-from quorate.primitives.records import (
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, SlotId
+from quorate.primitives.wire.records import (
     FOLLOWS_MOVES,
     LETS_GO,
     Answer,

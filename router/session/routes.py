@@ -10,11 +10,11 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from quorate.primitives.errors import PermissionDenied, ProtocolError, QuorateError
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.router.connection import Connection, Role, State
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import Backoff, Random, SessionSettings
 from quorate.router.shardmap import ShardMap
+from quorate.router.wire.connection import Connection, Role, State
 
 BULK_BYTES: Final = 64 * 1024
 """A call of this size may take a while to arrive."""

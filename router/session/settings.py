@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from quorate.primitives.limits import ANSWERS_STORED_MAX, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
+from quorate.primitives.wire.limits import ANSWERS_STORED_MAX, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
 
 FAILOVER_MS: Final = 2500
 """How long a lease should last after a leader has frozen, if its timeout permits."""

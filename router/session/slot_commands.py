@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import SessionLost
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import Answer, SessionOp, Type
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import Answer, SessionOp, Type
 from quorate.router.session.calls import Call, CallKind, SessionContext, error_of, session_lost
 from quorate.router.session.leases import LeaseClock, SlotLease
 from quorate.router.session.pipelines import Pipeline

@@ -6,13 +6,13 @@ from collections import deque
 from typing import Any, Final
 
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.ids import GroupId, PrimitiveId, SlotId
-from quorate.primitives.position import Position, mark_of
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import PROGRESS, StreamEvent
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import PROGRESS, StreamEvent
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.position import Position, mark_of
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.routes import NodeLink
-from quorate.router.watchframes import WatchFlag, WireEvent
+from quorate.router.wire.watchframes import WatchFlag, WireEvent
 
 WINDOW_BYTES_MIN: Final = 4096
 _PROGRESS: Final = StreamEvent(-1, 0, 0, PROGRESS)

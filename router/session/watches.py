@@ -11,13 +11,12 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from quorate.primitives.errors import BadPosition, Code, Compacted, Deleted, Overloaded, QuorateError
-from quorate.primitives.events import EventKind
-from quorate.primitives.ids import GroupId, NodeId, Revision
-from quorate.primitives.position import WHOLE, Position, revision_of
-from quorate.primitives.records import Answer
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import BUFFER_BYTES, StreamEvent
-from quorate.router.frames import FrameKind, encode_control
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, StreamEvent
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import GroupId, NodeId, Revision
+from quorate.primitives.wire.position import WHOLE, Position, revision_of
+from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call, CallKind, error_of
 from quorate.router.session.connections import Connections
 from quorate.router.session.dispatcher import Dispatcher
@@ -26,7 +25,8 @@ from quorate.router.session.routes import NodeLink
 from quorate.router.session.streams import SessionWatch, StreamsByGroup, WatchStream
 from quorate.router.shardmap import ShardMap
 from quorate.router.slots import partition_of_key, slot_of_partition
-from quorate.router.watchframes import (
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.router.wire.watchframes import (
     FROM_NOW,
     WatchRequest,
     decode_events,

@@ -22,8 +22,6 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from quorate.primitives.arguments import indefinite
-from quorate.primitives.codec import decode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import (
     CatalogOp,
@@ -33,9 +31,11 @@ from quorate.primitives.host.catalog import (
     lookup_query,
 )
 from quorate.primitives.host.requests import NAMES, command, query
-from quorate.primitives.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.operations import Refused
-from quorate.primitives.records import (
+from quorate.primitives.replicated.arguments import indefinite
+from quorate.primitives.wire.codec import decode_value
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import (
     COMMAND_HEADER,
     QUERY_HEADER,
     BadRecord,
@@ -50,10 +50,10 @@ from quorate.primitives.records import (
     encode_answer,
     encode_query,
 )
-from quorate.primitives.together import shown_name
-from quorate.primitives.transaction_records import PartKind, decode_parts
-from quorate.router.connection import encode_refused
-from quorate.router.watchframes import WatchRequest
+from quorate.primitives.wire.together import shown_name
+from quorate.primitives.wire.transaction_records import PartKind, decode_parts
+from quorate.router.wire.connection import encode_refused
+from quorate.router.wire.watchframes import WatchRequest
 from quorate.shards.access.audit import Audit, Caller, Outcome
 from quorate.shards.access.guard import (
     COMMAND_OPERATION,
@@ -67,14 +67,7 @@ from quorate.shards.access.subjects import NameQuestions, Subjects, Waiting
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.requests import Origin, Route, SendRequest
-from quorate.shards.system.access import (
-    ANY_TYPE,
-    NO_ACCESS,
-    RIGHTS,
-    Access,
-    Right,
-    right_for_all,
-)
+from quorate.shards.system.access import ANY_TYPE, NO_ACCESS, RIGHTS, Access, Right, right_for_all
 from quorate.shards.system.known_cluster import KnownCluster
 
 CLOSED_A_TICK_MIN: Final = 20

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from quorate.primitives.records import Kind, Type
+from quorate.primitives.wire.records import Kind, Type
 from quorate.shards.access.audit import Caller
 from quorate.shards.system.access import Grant, Right, right_for
 

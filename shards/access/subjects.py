@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import decode_name, name_query
-from quorate.primitives.ids import SLOTS, GroupId, PrimitiveId
-from quorate.primitives.records import decode_answer, encode_query
+from quorate.primitives.wire.ids import SLOTS, GroupId, PrimitiveId
+from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.shards.access.guard import Guard, Subject
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.requests import NodePart, Origin, SendRequest

@@ -11,10 +11,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.router.frames import FrameKind, malformed
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.router.wire.frames import FrameKind, malformed
 from quorate.shards.access.audit import UNKNOWN_CALLER, Caller
 from quorate.shards.access.guard import Guard
 from quorate.shards.admin.cluster_admin import ClusterAdministration

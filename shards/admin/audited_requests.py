@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.access.audit import Audit, Caller, Outcome, outcome_of, target_of
 from quorate.shards.access.guard import Guard
 from quorate.shards.system.known_cluster import KnownCluster

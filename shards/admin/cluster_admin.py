@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import pairwise
 from typing import Any, Final
 
-from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.admin.outcome import Outcome, Refusal
 from quorate.shards.admin.outcome import check_types as _check
 from quorate.shards.admin.user_admin import AccessAdministration

@@ -8,8 +8,8 @@ from itertools import islice
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import NodeId
-from quorate.primitives.records import Close, encode_close
+from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.records import Close, encode_close
 from quorate.shards.admin.status import ROLES
 from quorate.shards.admin.under_way import Refused, Value
 from quorate.shards.group.group_driver import GroupDriver

@@ -10,13 +10,13 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
-from quorate.primitives.codec import decode_key
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import decode_name, name_query
 from quorate.primitives.host.deduplication import Target
-from quorate.primitives.ids import SLOTS, GroupId, PrimitiveId, Revision
-from quorate.primitives.records import decode_answer
 from quorate.primitives.registry import names
+from quorate.primitives.wire.codec import decode_key
+from quorate.primitives.wire.ids import SLOTS, GroupId, PrimitiveId, Revision
+from quorate.primitives.wire.records import decode_answer
 from quorate.shards.access.clients import Clients
 from quorate.shards.admin.group_admin import describe_replica
 from quorate.shards.group.group_driver import GroupDriver

@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Role
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.access.audit import Caller

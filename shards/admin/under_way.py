@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_value, pack, unpack
 from quorate.primitives.errors import Code, ProtocolError, TooLarge
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import decode_answer
-from quorate.router.frames import FrameKind, encode_control
+from quorate.primitives.wire.codec import encode_value, pack, unpack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import decode_answer
+from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.admin.audited_requests import READING
 from quorate.shards.messages.request_faults import contain
 from quorate.shards.messages.wire import SectionKind, section

@@ -11,12 +11,12 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final
 
-from quorate.primitives.codec import check_name, check_namespace
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.host.requests import NAMES
 from quorate.primitives.levels import LEVEL_OF_ACCESS
-from quorate.primitives.records import Type
-from quorate.primitives.together import KEY, SEPARATOR, split_name
+from quorate.primitives.wire.codec import check_name, check_namespace
+from quorate.primitives.wire.records import Type
+from quorate.primitives.wire.together import KEY, SEPARATOR, split_name
 from quorate.shards.admin.outcome import Outcome, Refusal, check_types
 from quorate.shards.system.access import (
     ADMIN_ROLE,

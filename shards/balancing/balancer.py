@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.balancing.planner import plan_members
 from quorate.shards.balancing.reports import Reporter, decode_report
 from quorate.shards.balancing.slots import SlotPlanner

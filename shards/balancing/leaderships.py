@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.balancing.nodes import NodeUse
 from quorate.shards.system.state import ClusterState, NodeState, PlacedReplica
 

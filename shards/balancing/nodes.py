@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.balancing.steps import Limits, Observations
 from quorate.shards.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole
 

@@ -11,18 +11,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.balancing.leaderships import even_out_leaderships
 from quorate.shards.balancing.nodes import Candidates, NodeUse, uses_of
 from quorate.shards.balancing.slots import SlotPlanner
-from quorate.shards.balancing.steps import (
-    SPARE_AFTER_S,
-    Limits,
-    Observations,
-    Step,
-    voters_sum,
-)
+from quorate.shards.balancing.steps import SPARE_AFTER_S, Limits, Observations, Step, voters_sum
 from quorate.shards.system.records import forget_record, member_record, place_record
 from quorate.shards.system.state import (
     REPLICAS_DEFAULT,

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, Final
 
-from quorate.primitives.codec import unpack
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import Internal, decode_record
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import Internal, decode_record
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import GroupInfo, ShardMap
 from quorate.shards.balancing.planner import plan

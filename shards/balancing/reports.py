@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.balancing.steps import voters_sum
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.system.known_cluster import KnownCluster

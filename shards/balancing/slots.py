@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
 from quorate.router.ring import rebalance
 from quorate.shards.balancing.steps import Limits, Step
 from quorate.shards.system.records import begin_move_record, delete_group_record, setting_record

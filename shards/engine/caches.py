@@ -13,7 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.host.tables import CacheBudget
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.group.groups import Groups
 
 _SLACK_DIVISOR: Final = 16

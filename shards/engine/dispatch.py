@@ -6,19 +6,14 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, Final
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId
-from quorate.primitives.levels import (
-    LEVEL_OF_CHANGES,
-)
-from quorate.primitives.limits import KEEPALIVE_LEASES_MAX
-from quorate.primitives.records import (
-    REGISTER_RECORD,
-    Kind,
-)
-from quorate.router.connection import encode_refused
-from quorate.router.frames import (
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
+from quorate.primitives.wire.records import REGISTER_RECORD, Kind
+from quorate.router.wire.connection import encode_refused
+from quorate.router.wire.frames import (
     HEADER,
     HEADER_BYTES,
     FrameKind,
@@ -27,7 +22,7 @@ from quorate.router.frames import (
     encode_control,
     malformed,
 )
-from quorate.router.watchframes import decode_watch
+from quorate.router.wire.watchframes import decode_watch
 from quorate.shards.access.audit import Audit, Outcome
 from quorate.shards.access.control import AccessControl
 from quorate.shards.access.guard import Guard

@@ -16,7 +16,7 @@ from __future__ import annotations
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.engine.turns import Turns
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups

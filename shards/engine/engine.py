@@ -14,9 +14,9 @@ from typing import Any, Final
 
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.host.levels import Levels as GroupLevels
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL_MIN
-from quorate.primitives.records import decode_answer
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.access.audit import Audit, Caller, NoAudit

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Final
 
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.turns import Turns
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups

@@ -7,9 +7,9 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code, with_hint
 from quorate.primitives.host.catalog import decode_found, lookup_id_query, lookup_query
-from quorate.primitives.ids import SLOTS, GroupId, NodeId, PrimitiveId, SlotId
-from quorate.primitives.operations import Refused
-from quorate.primitives.records import Command, Query, decode_answer, encode_answer
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, SlotId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import Command, Query, decode_answer, encode_answer
 from quorate.shards.group.admission import UNKNOWN, PartitionTable
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.surroundings import Disk, Shortage

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.primitives.records import encode_answer
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import encode_answer
 from quorate.shards.engine.presence import Presence
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.types import Config
 from quorate.shards.messages.wire import SectionKind, section
 from quorate.shards.ports.effects import Priority

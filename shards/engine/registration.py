@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.requests import NodePart, SendRequest

@@ -14,7 +14,7 @@ from typing import Final
 from quorate.primitives.host.applier import Applier, ApplierLimits
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.tables import CacheBudget
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.elections import PREFERRED_MS

@@ -13,7 +13,7 @@ import heapq
 from collections import deque
 from typing import Final
 
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId
 from quorate.primitives.levels import LEVEL_OF_ACCESS
-from quorate.primitives.records import decode_query, encode_answer, is_follower_read
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import decode_query, encode_answer, is_follower_read
 from quorate.shards.engine.known_partitions import KnownPartitions
 from quorate.shards.group.groups import Groups
 from quorate.shards.group.linearizable_reads import LeaseCheck

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.group.group_driver import GroupDriver
 
 TOGETHER_AT_FIRST: Final = 16

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.varints import Malformed
+from quorate.shards.etcd.wire.varints import Malformed
 
 
 class Peer(NamedTuple):

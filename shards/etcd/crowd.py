@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, Final
 
-from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS, refusal
+from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS, refusal
 from quorate.shards.system import quotas
 from quorate.shards.system.quotas import Kind
 

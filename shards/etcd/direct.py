@@ -1,7 +1,8 @@
 """Answers the most frequent calls, ``Put`` and ``Range``, without a task for each.
 
 A request becomes a call of the caller's client, whose outcome comes back to a function here. The messages are
-read and written by hand. Whatever is not as usual is left to the tasks, see :mod:`quorate.shards.etcd.keys`.
+read and written by hand. Whatever is not as usual is left to the tasks, see
+:mod:`quorate.shards.etcd.services.keys`.
 """
 
 from __future__ import annotations
@@ -11,20 +12,20 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from quorate.primitives.errors import Code, Overloaded
-from quorate.primitives.etcd_machine import Op, QueryOp
-from quorate.primitives.etcd_steps import HEAD, PAGE, EtcdFlag, EtcdRange, encode_put, encode_range
-from quorate.primitives.handle import SEQUENTIAL
-from quorate.primitives.limits import INT_MAX
-from quorate.primitives.records import U32, U64
-from quorate.primitives.reference import Reference
+from quorate.primitives.handles.handle import SEQUENTIAL
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.wire import HEAD, PAGE, EtcdFlag, EtcdRange, encode_put, encode_range
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.records import U32, U64
 from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
 from quorate.router.session.calls import Call as Asked
 from quorate.router.session.calls import CallKind
 from quorate.router.session.core import SessionCore
-from quorate.shards.etcd.link import FAILED, Link
-from quorate.shards.etcd.refusals import is_crowd
-from quorate.shards.etcd.varints import Malformed, read_varint, varint
+from quorate.shards.etcd.serving.link import FAILED, Link
+from quorate.shards.etcd.wire.refusals import is_crowd
+from quorate.shards.etcd.wire.varints import Malformed, read_varint, varint
 from quorate.shards.process.faults import ends_node, faults
 
 if TYPE_CHECKING:

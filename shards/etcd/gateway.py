@@ -15,41 +15,41 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.errors import OutcomeUnknown, QuorateError, SessionLost, Unavailable
-from quorate.primitives.ids import PrimitiveId
-from quorate.router.certificates import Credentials
+from quorate.primitives.wire.ids import PrimitiveId
 from quorate.router.client.client import Client, attach
 from quorate.router.client.driver import ClientDriver, Soon
 from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
-from quorate.router.link import ByteLink
-from quorate.router.network import Poller
+from quorate.router.links.link import ByteLink
+from quorate.router.links.network import Poller
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.access.audit import Audit, Caller, Outcome
-from quorate.shards.etcd import keys, leases
-from quorate.shards.etcd.alarms import ACTIVATE, GET, Alarm, Alarms
 from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.candidates import Lines
-from quorate.shards.etcd.cluster import Cluster
-from quorate.shards.etcd.compaction import compact_regularly, policy_of
 from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.direct import PUT, RANGE, DirectCalls
-from quorate.shards.etcd.feed import Feed
 from quorate.shards.etcd.leaders import Leaders, no_leader
-from quorate.shards.etcd.link import Direct, Link
 from quorate.shards.etcd.local_view import LocalView
-from quorate.shards.etcd.locks import Queues
 from quorate.shards.etcd.logins import Logins
-from quorate.shards.etcd.messages import Fields, Message, encode, request_of
 from quorate.shards.etcd.methods import Exchange, Streaming, Unary
-from quorate.shards.etcd.port import Port
-from quorate.shards.etcd.probes import Probes
-from quorate.shards.etcd.refusals import STOPPED, TOO_MANY_REQUESTS, elsewhere, failure_of, refusal
-from quorate.shards.etcd.renewals import Renewals
 from quorate.shards.etcd.rights import Rights
-from quorate.shards.etcd.snapshots import Snapshots
-from quorate.shards.etcd.source import Source
+from quorate.shards.etcd.services import keys, leases
+from quorate.shards.etcd.services.alarms import ACTIVATE, GET, Alarm, Alarms
+from quorate.shards.etcd.services.candidates import Lines
+from quorate.shards.etcd.services.cluster import Cluster
+from quorate.shards.etcd.services.compaction import compact_regularly, policy_of
+from quorate.shards.etcd.services.locks import Queues
+from quorate.shards.etcd.services.probes import Probes
+from quorate.shards.etcd.services.renewals import Renewals
+from quorate.shards.etcd.services.snapshots import Snapshots
+from quorate.shards.etcd.services.unserved import UNSERVED, Unserved
+from quorate.shards.etcd.serving.link import Direct, Link
+from quorate.shards.etcd.serving.port import Port
 from quorate.shards.etcd.space import NAME, REQUEST_S, KeySpace, Member
-from quorate.shards.etcd.unserved import UNSERVED, Unserved
-from quorate.shards.etcd.watches import serve_watches
+from quorate.shards.etcd.watching.feed import Feed
+from quorate.shards.etcd.watching.source import Source
+from quorate.shards.etcd.watching.watches import serve_watches
+from quorate.shards.etcd.wire.messages import Fields, Message, encode, request_of
+from quorate.shards.etcd.wire.refusals import STOPPED, TOO_MANY_REQUESTS, elsewhere, failure_of, refusal
 from quorate.shards.monitoring.measured import MeasuredNode
 from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.process.config import EtcdSettings

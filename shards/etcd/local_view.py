@@ -10,13 +10,13 @@ from typing import Final, NamedTuple
 import trio
 
 from quorate.primitives.errors import Code
-from quorate.primitives.etcd_alarms import decode_alarms
-from quorate.primitives.etcd_machine import EtcdMachine, QueryOp
+from quorate.primitives.handles.reference import Reference, Resolved
 from quorate.primitives.host.catalog import decode_found, lookup_query
-from quorate.primitives.ids import GroupId, NodeId, PrimitiveId, SlotId
 from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
-from quorate.primitives.records import U64, Query, Read, decode_answer
-from quorate.primitives.reference import Reference, Resolved
+from quorate.primitives.types.etcd.machine import EtcdMachine, QueryOp
+from quorate.primitives.types.etcd.machine_alarms import decode_alarms
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import U64, Query, Read, decode_answer
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.engine import Engine
 from quorate.shards.etcd.calls import Failure

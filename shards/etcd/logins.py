@@ -7,9 +7,15 @@ from typing import Final
 from quorate.shards.access.audit import Audit, Caller, Outcome
 from quorate.shards.access.control import REMEDY, no_user
 from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.refusals import AUTH_FAILED, AUTH_NOT_ENABLED, BAD_TOKEN, PERMISSION_DENIED, refusal
 from quorate.shards.etcd.rights import Rights
 from quorate.shards.etcd.space import NAME
+from quorate.shards.etcd.wire.refusals import (
+    AUTH_FAILED,
+    AUTH_NOT_ENABLED,
+    BAD_TOKEN,
+    PERMISSION_DENIED,
+    refusal,
+)
 from quorate.shards.process.authenticator import Authenticator
 
 NO_USER: Final = "etcdserver: user name is empty"

@@ -12,12 +12,12 @@ from typing import Final
 
 import trio
 
-from quorate.primitives.etcd_machine import EtcdMachine
+from quorate.primitives.types.etcd.machine import EtcdMachine
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.refusals import BAD_TOKEN, PERMISSION_DENIED, refusal
 from quorate.shards.etcd.space import NAME
+from quorate.shards.etcd.wire.refusals import BAD_TOKEN, PERMISSION_DENIED, refusal
 from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.system.access import Access, Right, right_for
 

@@ -9,12 +9,15 @@ from typing import Any, Final, NamedTuple, TypeVar
 import trio
 
 from quorate.primitives.errors import Code, Overloaded, QuorateError
-from quorate.primitives.etcd_counts import Counts
-from quorate.primitives.etcd_machine import EtcdMachine, QueryOp
-from quorate.primitives.etcd_moments import completed
-from quorate.primitives.etcd_reading import Pages, Reading, ask, until_whole
-from quorate.primitives.etcd_sending import PASSING, PAUSE_S, PAUSE_S_MAX, Sender
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import WatchPort
+from quorate.primitives.types.etcd.handle_counts import Counts
+from quorate.primitives.types.etcd.handle_moments import completed
+from quorate.primitives.types.etcd.handle_reading import Pages, Reading, ask, until_whole
+from quorate.primitives.types.etcd.handle_sending import PASSING, PAUSE_S, PAUSE_S_MAX, Sender
+from quorate.primitives.types.etcd.machine import EtcdMachine, QueryOp
+from quorate.primitives.types.etcd.wire import (
     EtcdEntry,
     EtcdFlag,
     EtcdOutcome,
@@ -22,14 +25,11 @@ from quorate.primitives.etcd_steps import (
     EtcdRange,
     EtcdTransaction,
 )
-from quorate.primitives.handle import LINEARIZABLE, SEQUENTIAL
-from quorate.primitives.position import Position
-from quorate.primitives.records import U64, Answer
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import WatchPort
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64, Answer
 from quorate.router.client.client import Client
-from quorate.shards.etcd.refusals import failure_of, is_crowd
-from quorate.shards.etcd.varints import varint
+from quorate.shards.etcd.wire.refusals import failure_of, is_crowd
+from quorate.shards.etcd.wire.varints import varint
 
 T = TypeVar("T")
 

@@ -10,16 +10,21 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from quorate.primitives.entries import HEADER
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS, check_level, command, query
-from quorate.primitives.ids import PrimitiveId
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN, SHARED_FRAME_BYTES_MAX
-from quorate.primitives.operations import Operation, Refused
-from quorate.primitives.own_machine import MachineMachine
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.types.machine.machine import MachineMachine
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.limits import (
+    SESSION_TIMEOUT_MS_MAX,
+    SESSION_TIMEOUT_MS_MIN,
+    SHARED_FRAME_BYTES_MAX,
+)
+from quorate.primitives.wire.operations import Operation, Refused
+from quorate.primitives.wire.records import (
     ANSWER_HEADER,
     COMMAND_HEADER_BYTES,
     QUERY_HEADER_BYTES,
@@ -31,8 +36,7 @@ from quorate.primitives.records import (
     Register,
     Type,
 )
-from quorate.primitives.registry import machines
-from quorate.primitives.transaction_records import PartKind, as_command, decode_parts, obstacle
+from quorate.primitives.wire.transaction_records import PartKind, as_command, decode_parts, obstacle
 from quorate.router.slots import partition_of_key, slot_of_name
 from quorate.shards.system.quotas import MAKES_ROOM, Over
 

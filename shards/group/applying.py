@@ -14,8 +14,8 @@ from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import Applied, Applier, has_sessions, stored_revision
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.requests import level_of_record
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import (
     BadRecord,
     Command,
     Fire,

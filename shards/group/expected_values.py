@@ -15,15 +15,17 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives import map_machine as mapops
-from quorate.primitives import value_machine as valueops
-from quorate.primitives.codec import equals, may_have_order
-from quorate.primitives.entries import HEADER
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.records import (
+from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.types.map import machine as mapops
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.types.sorted_map.machine import SortedMapMachine
+from quorate.primitives.types.value import machine as valueops
+from quorate.primitives.types.value.machine import ValueMachine
+from quorate.primitives.wire.codec import equals, may_have_order
+from quorate.primitives.wire.records import (
     ANSWER_HEADER,
     BadRecord,
     Command,
@@ -34,9 +36,7 @@ from quorate.primitives.records import (
     Type,
     decode_record,
 )
-from quorate.primitives.sorted_map_machine import SortedMapMachine
-from quorate.primitives.transaction_records import Part, PartKind, as_command, decode_parts, encode_parts
-from quorate.primitives.value_machine import ValueMachine
+from quorate.primitives.wire.transaction_records import Part, PartKind, as_command, decode_parts, encode_parts
 
 COMPARED_BYTES_A_ROUND: Final = 128 << 10
 """Bytes of values compared in one round, where they differ from the stored ones. Decoding so much may take a

@@ -17,7 +17,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
-from quorate.primitives.records import Query, Read, encode_answer
+from quorate.primitives.wire.records import Query, Read, encode_answer
 from quorate.raftgroup.types import Index
 from quorate.shards.ports.requests import Origin
 

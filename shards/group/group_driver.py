@@ -13,9 +13,9 @@ from typing import Final
 
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.ids import GroupId, NodeId
 from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import (
     FIXED_REVISIONS,
     Expire,
     Fire,

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple
 
 import xxhash
 
-from quorate.primitives.ids import NodeId
-from quorate.primitives.records import U32
+from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.records import U32
 from quorate.shards.ports.store import StateView
 
 ROWS_A_SLICE: Final = 500

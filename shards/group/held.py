@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.records import encode_answer
+from quorate.primitives.wire.records import encode_answer
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.requests import Origin
 

@@ -11,9 +11,9 @@ from typing import Final
 
 from quorate.primitives.errors import Code, with_hint
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import SLOTS, GroupId, NodeId, Revision, SlotId
-from quorate.primitives.operations import Refused
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, Revision, SlotId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import (
     BadRecord,
     Command,
     CommandBatch,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import NodeId
-from quorate.primitives.records import U32, encode_answer
+from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.records import U32, encode_answer
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import Index, ReplicaId, Role, Term
 

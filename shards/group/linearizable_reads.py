@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from quorate.primitives.ids import GROUP_SLOT, NodeId
-from quorate.primitives.records import Query
+from quorate.primitives.wire.ids import GROUP_SLOT, NodeId
+from quorate.primitives.wire.records import Query
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import Index
 from quorate.shards.ports.requests import Origin

@@ -13,8 +13,8 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import SLOTS, PrimitiveId
-from quorate.primitives.records import Command, CommandBatch, Query, Type
+from quorate.primitives.wire.ids import SLOTS, PrimitiveId
+from quorate.primitives.wire.records import Command, CommandBatch, Query, Type
 from quorate.shards.group.held import drop_ended
 from quorate.shards.ports.requests import Origin
 

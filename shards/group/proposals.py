@@ -16,7 +16,7 @@ from collections import deque
 from collections.abc import Container, Iterator
 from typing import Final
 
-from quorate.primitives.records import Command, CommandBatch, Move, Record, Type, encode_entry
+from quorate.primitives.wire.records import Command, CommandBatch, Move, Record, Type, encode_entry
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import Index
 from quorate.shards.ports.requests import Origin, ProposedEntry

@@ -7,8 +7,8 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId
-from quorate.primitives.records import Query, encode_answer, encode_query
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.wire.records import Query, encode_answer, encode_query
 from quorate.raftgroup.replica import Replica
 from quorate.shards.group.applying import Applying
 from quorate.shards.group.follower_reads import AHEAD, UNPROVEN, FollowerReads, ReadDecision

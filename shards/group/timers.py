@@ -10,8 +10,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import time_of_entry
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import time_of_entry
 from quorate.raftgroup.types import EntryKind, Index, LogReader, Term
 
 TIMERS_AT_FIRST: Final = 100
@@ -99,7 +99,7 @@ class LogTime:
 
 class Uptime:
     """Since when a leader has served without an outage. Leases get a grace after one, see
-    ``primitives/lease_grace.py``. All times are monotonic."""
+    ``primitives/replicated/lease_grace.py``. All times are monotonic."""
 
     __slots__ = ("_applied", "_progress_ms", "since_ms")
 

@@ -12,9 +12,9 @@ from collections import deque
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, PrimitiveId, Revision
 from quorate.primitives.levels import LEVEL_OF_SUCCESSION
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision
+from quorate.primitives.wire.records import (
     Delete,
     FinishDeletion,
     decode_answer,

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups
 from quorate.shards.ports.settings import EngineSettings

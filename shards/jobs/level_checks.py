@@ -11,8 +11,8 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import lookup_id_query
-from quorate.primitives.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
-from quorate.primitives.records import decode_answer, encode_query
+from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.raftgroup.types import Index
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups

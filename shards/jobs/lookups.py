@@ -6,8 +6,8 @@ from typing import Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import decode_found, lookup_id_query
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import decode_answer, encode_query
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.router.slots import holds
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups

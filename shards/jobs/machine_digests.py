@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import encode_compare
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import encode_compare
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.requests import NO_REPLY, NodePart, Origin, SendRequest

@@ -9,10 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.primitives.levels import (
-    LEVEL_OF_CHANGES,
-)
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.types import EntryKind, Membership, ReplicaId
 from quorate.shards.group.group_driver import GroupDriver
@@ -88,7 +86,9 @@ class MemberChanges:
         """The group's placement; empty if it has none, or while the cluster's level does not allow changes.
         """
         cluster = self._cluster.state
-        return () if cluster is None or cluster.level < LEVEL_OF_CHANGES else cluster.placements.get(group, ())
+        if cluster is None or cluster.level < LEVEL_OF_CHANGES:
+            return ()
+        return cluster.placements.get(group, ())
 
     def _advance(self, now_ms: int, driver: GroupDriver, placed: tuple[PlacedReplica, ...]) -> None:
         replica = driver.replica

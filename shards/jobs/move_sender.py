@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.ports.requests import NodePart, SendRequest
 from quorate.shards.ports.settings import EngineSettings
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups
 from quorate.shards.jobs.move_sender import MoveSender

@@ -14,9 +14,9 @@ from itertools import pairwise
 from typing import Any, Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.host.export import SlotExport
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId
-from quorate.primitives.records import (
+from quorate.primitives.host.moving.export import SlotExport
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import (
     Move,
     MoveState,
     MoveStep,

@@ -16,11 +16,9 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.levels import (
-    LEVEL_OF_WINDOWS,
-)
-from quorate.primitives.records import Marker, encode_marker
+from quorate.primitives.levels import LEVEL_OF_WINDOWS
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import Marker, encode_marker
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.hashing import PACED, Nonce, StateHash
 from quorate.shards.ports.requests import NodePart, Origin, SendRequest

@@ -14,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Protocol
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.limits import INT_MAX
-from quorate.primitives.records import Marker, encode_marker
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.records import Marker, encode_marker
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.hashing import DIGEST_BYTES, Nonce, StateHash, decode_nonce
 from quorate.shards.messages.wire import SectionKind, section

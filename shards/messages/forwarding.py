@@ -11,12 +11,10 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.levels import (
-    LEVEL_OF_WITHDRAWALS,
-)
-from quorate.primitives.records import ANSWER_HEADER, U32
-from quorate.router.frames import FrameKind, encode_control
+from quorate.primitives.levels import LEVEL_OF_WITHDRAWALS
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import ANSWER_HEADER, U32
+from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.messages.wire import encode_forward_section, encode_withdrawn_section
 from quorate.shards.ports.effects import Priority

@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from typing import Final
 
-from quorate.primitives.binary import u32_at, u64_at
+from quorate.primitives.wire.binary import u32_at, u64_at
 from quorate.raftgroup.types import Entry, EntryKind, Index, Term
 from quorate.shards.messages.checksum import crc32c
 from quorate.shards.ports.store import StoreDamaged

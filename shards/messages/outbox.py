@@ -6,11 +6,11 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.limits import KEEPALIVE_LEASES_MAX
-from quorate.primitives.records import count_answers
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
+from quorate.primitives.wire.records import count_answers
 from quorate.raftgroup.types import Message, MessageKind
-from quorate.router.frames import AnswerWriter, FrameKind, encode_control
+from quorate.router.wire.frames import AnswerWriter, FrameKind, encode_control
 from quorate.shards.messages.wire import (
     BEATS,
     SectionKind,

@@ -14,13 +14,13 @@ import struct
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.primitives.binary import u32_at, u64_at
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import GroupId
-from quorate.primitives.limits import PEER_FRAME_BYTES_MAX
-from quorate.primitives.records import ANSWER_HEADER
+from quorate.primitives.wire.binary import u32_at, u64_at
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.primitives.wire.records import ANSWER_HEADER
 from quorate.raftgroup.types import Entry, Index, Message, MessageKind, ReplicaId, Term
-from quorate.router.frames import encode_frame
+from quorate.router.wire.frames import encode_frame
 from quorate.shards.messages.log_record import decode_record, encode_record
 from quorate.shards.ports.store import StoreDamaged
 

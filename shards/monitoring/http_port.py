@@ -24,8 +24,8 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from quorate.router.addresses import numeric_address
-from quorate.router.certificates import REVOKED, Credentials
-from quorate.router.x509 import Certificate
+from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.tls.x509 import Certificate
 from quorate.shards.monitoring.dashboard.console import Console
 from quorate.shards.monitoring.dashboard.pages import Pages
 from quorate.shards.monitoring.dashboard.permission import USER, Permission

@@ -15,7 +15,7 @@ from prometheus_client.metrics_core import Metric
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import Role
 from quorate.shards.admin.status import ROLES
 from quorate.shards.group.group_driver import GroupDriver

@@ -16,9 +16,9 @@ from weakref import ref
 
 import anyio
 
-from quorate.router.asynciolink import AsyncioLink, dial_tcp, link_over, runs_here
 from quorate.router.client.driver import CONNECT_SECONDS
 from quorate.router.client.outages import refresh
+from quorate.router.links.asynciolink import AsyncioLink, dial_tcp, link_over, runs_here
 from quorate.shards.node.node_thread import NodeThread
 from quorate.shards.process.config import NodeConfig, credentials_of
 

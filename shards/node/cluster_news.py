@@ -14,8 +14,8 @@ import trio
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, SlotId
-from quorate.primitives.records import Query, Read, Type, encode_query
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SlotId
+from quorate.primitives.wire.records import Query, Read, Type, encode_query
 
 PATIENCE_S: Final = 1.0
 """A client waits so long for the answer. Then it looks for another node."""

@@ -21,9 +21,9 @@ from typing import Final, NoReturn, Protocol
 
 import trio
 
-from quorate.primitives.ids import NodeId
-from quorate.router.network import Poller
-from quorate.router.poller import SystemPoller
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.links.network import Poller
+from quorate.router.links.poller import SystemPoller
 from quorate.shards.node.effects import ClientSender, EffectRunner, PeerSender
 from quorate.shards.ports.effects import Effects, TracedCall
 from quorate.shards.ports.store import Syncer

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Protocol
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.ports.effects import Effects, TracedCall
 from quorate.shards.ports.store import Syncer
 from quorate.shards.process.faults import Contained, faults

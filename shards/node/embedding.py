@@ -18,16 +18,16 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import trio
 
-from quorate.primitives.blocks import for_any_task
-from quorate.primitives.codec import check_namespace
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import SLOTS
-from quorate.router.certificates import Credentials
+from quorate.primitives.handles.blocks import for_any_task
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.ids import SLOTS
 from quorate.router.client.client import Client, attach, tracer_of
 from quorate.router.client.trio_driver import dial_tcp
 from quorate.router.interrupts import uninterrupted
-from quorate.router.link import ByteLink
+from quorate.router.links.link import ByteLink
 from quorate.router.session.settings import SessionSettings
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.node.node import RunningNode, run_node
 from quorate.shards.process.config import NodeConfig, NodeFailed, StartError, credentials_of
 

@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from quorate.primitives.ids import GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
 from quorate.shards.admin.observing import PRIMITIVE
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.node.stored_bytes import StoredBytes

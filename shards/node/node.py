@@ -18,17 +18,15 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import trio
 
 from quorate.primitives.errors import MachineMissing
-from quorate.primitives.ids import SYSTEM_GROUP, NodeId
-from quorate.primitives.levels import (
-    LEVEL_OF_CHANGES,
-)
-from quorate.primitives.machine_loading import BadMachine, known_versions, load
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.types.machine.machine_loading import BadMachine, known_versions, load
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.addresses import numeric_address
-from quorate.router.certificates import Credentials
-from quorate.router.link import ByteLink
-from quorate.router.network import Network, Poller
-from quorate.router.poller import SystemPoller
+from quorate.router.links.link import ByteLink
+from quorate.router.links.network import Network, Poller
+from quorate.router.links.poller import SystemPoller
 from quorate.router.shardmap import NodeInfo
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.access.audit import Audit, NoAudit
 from quorate.shards.engine.engine import Engine
 from quorate.shards.monitoring.measured import CertificateNews, MeasuredNode
@@ -371,7 +369,7 @@ def _http_ports(
 
 def _etcd_services(config: NodeConfig) -> dict[str, str]:
     """Where the node serves clients of etcd, for those that ask other nodes."""
-    from quorate.shards.etcd.cluster import service_name
+    from quorate.shards.etcd.services.cluster import service_name
 
     found: dict[str, str] = {}
     for (host, port), namespace in config.etcd:
@@ -496,7 +494,9 @@ async def _leave(driver: Driver, gateways: Sequence[Gateway], scope: trio.Cancel
 def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: Engine) -> Started:
     addresses = {name: address_text(address) for name, address in config.cluster.items()}
     state = engine.cluster
-    if founding is not None and state is not None and (state.level >= LEVEL_OF_CHANGES or set(addresses) == {config.name}):
+    if founding is not None and state is not None and (
+        state.level >= LEVEL_OF_CHANGES or set(addresses) == {config.name}
+    ):
         # The list of founders has done its work. Group 0 knows the nodes.
         listed = {info.name: info.peer_address for info in state.shard_map.nodes.values()} | addresses
         addresses = {name: listed.get(name, "") for name in founding}

@@ -17,7 +17,7 @@ from functools import partial
 from random import Random
 from typing import Final, NamedTuple, Protocol
 
-from quorate.router.network import SYSTEM, Network
+from quorate.router.links.network import SYSTEM, Network
 from quorate.shards.peers.founding import NodeRecord
 from quorate.shards.ports.store import Store, StoreDamaged, StoreFailed, Syncer
 from quorate.shards.ports.surroundings import Clock, Usage

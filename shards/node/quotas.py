@@ -13,8 +13,8 @@ from typing import Any, Final, NamedTuple
 import trio
 
 from quorate.primitives.errors import ProtocolError, QuorateError
-from quorate.primitives.ids import PrimitiveId, Revision
 from quorate.primitives.registry import machines
+from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.router.client.client import Client, attach
 from quorate.router.slots import slot_of_name
 from quorate.shards.admin.observing import PRIMITIVE

@@ -18,9 +18,17 @@ from typing import Any, Final, NoReturn, Protocol
 import trio
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import NodeId
-from quorate.router.certificates import REVOKED, Credentials
-from quorate.router.connection import (
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.interrupts import uninterrupted
+from quorate.router.links.dialing import limit_silence, plain_reason
+from quorate.router.links.link import ByteLink, LinkLost, SocketLink
+from quorate.router.links.memorylink import memory_pair
+from quorate.router.links.network import SYSTEM, Poller, Transfer
+from quorate.router.links.tlslink import TlsTransfer, accept_secured
+from quorate.router.shardmap import ShardMap
+from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.tls.tlssession import TlsSession
+from quorate.router.wire.connection import (
     CAPABILITIES,
     Capabilities,
     Connection,
@@ -33,15 +41,7 @@ from quorate.router.connection import (
     encode_welcome,
     negotiate,
 )
-from quorate.router.dialing import limit_silence, plain_reason
-from quorate.router.frames import FrameKind, encode_control
-from quorate.router.interrupts import uninterrupted
-from quorate.router.link import ByteLink, LinkLost, SocketLink
-from quorate.router.memorylink import memory_pair
-from quorate.router.network import SYSTEM, Poller, Transfer
-from quorate.router.shardmap import ShardMap
-from quorate.router.tlslink import TlsTransfer, accept_secured
-from quorate.router.tlssession import TlsSession
+from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.access.audit import Audit, Caller, NoAudit, Outcome
 from quorate.shards.access.control import DENIED, NO_TOKEN, TOKEN_ENDED, no_user
 from quorate.shards.node.cluster_news import ClusterNews

@@ -14,11 +14,11 @@ import trio
 from quorate.primitives.host.history import EVENT_ID, HAS_PREVIOUS, HEAD, KEPT, history_prefix
 from quorate.primitives.host.instances import instance_key
 from quorate.primitives.host.layout import TARGET, after
-from quorate.primitives.ids import GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.kv_leases import LEASES
-from quorate.primitives.own_machine import MachineMachine
-from quorate.primitives.records import U64
 from quorate.primitives.registry import machines
+from quorate.primitives.types.kv.machine_leases import LEASES
+from quorate.primitives.types.machine.machine import MachineMachine
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import U64
 from quorate.router.slots import slot_of_partition
 from quorate.shards.admin.observing import PRIMITIVE
 from quorate.shards.group.group_driver import GroupDriver

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from quorate.router.certificates import CertificateError, Credentials
-from quorate.router.link import ByteLink
+from quorate.router.links.link import ByteLink
+from quorate.router.tls.certificates import CertificateError, Credentials
 from quorate.shards.engine.engine import Engine
 from quorate.shards.monitoring.measured import CertificateNews
 from quorate.shards.node.driver import Waker

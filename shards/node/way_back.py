@@ -12,8 +12,8 @@ from typing import Final
 
 import trio
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code
+from quorate.primitives.wire.codec import pack, unpack
 from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.process.logs import log
 from quorate.shards.system.access import ADMIN_ROLE, Token

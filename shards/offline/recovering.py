@@ -15,17 +15,20 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
-from quorate.primitives import etcd_revisions, id_generator_machine, kv_versions, queue_machine
-from quorate.primitives.etcd_machine import EtcdMachine
 from quorate.primitives.host.applier import INCARNATION_SHIFT, Applier
 from quorate.primitives.host.catalog import REMAINS
 from quorate.primitives.host.layout import HostTable, after, host_prefix, table_prefix
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.id_generator_machine import IdGeneratorMachine
-from quorate.primitives.ids import CATALOG_ID, SYSTEM_GROUP, GroupId
-from quorate.primitives.kv_machine import KvMachine
-from quorate.primitives.records import U64, encode_entry, wants_flush
-from quorate.primitives.succession import is_successor
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
+from quorate.primitives.types.etcd.machine import EtcdMachine
+from quorate.primitives.types.id_generator import machine as id_generator_machine
+from quorate.primitives.types.id_generator.machine import IdGeneratorMachine
+from quorate.primitives.types.kv.machine import KvMachine
+from quorate.primitives.types.queue import machine as queue_machine
+from quorate.primitives.wire.ids import CATALOG_ID, SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import U64, encode_entry, wants_flush
+from quorate.primitives.wire.succession import is_successor
 from quorate.raftgroup.types import NOBODY, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.group.applying import StateSink
 from quorate.shards.ports.store import Batch, ReplicaIdentity, StateView, Store, StoreDamaged, StoredReplica

@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId
+from quorate.primitives.wire.records import (
     Expire,
     Move,
     MoveStep,

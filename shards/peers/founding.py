@@ -19,9 +19,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import InvariantViolation, ProtocolError
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import decode_items

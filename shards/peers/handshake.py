@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.limits import ENVELOPE_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.system.levels import FORMER_LEVELS, Levels
 

@@ -13,15 +13,15 @@ from typing import Final, Protocol
 
 import trio
 
-from quorate.primitives.codec import unpack
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.types import ReplicaId
-from quorate.router.certificates import Credentials
-from quorate.router.dialing import NO_ANSWER, plain_reason
-from quorate.router.link import LinkLost, SocketLink
-from quorate.router.network import Network
-from quorate.router.tlslink import dial_secured
+from quorate.router.links.dialing import NO_ANSWER, plain_reason
+from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.network import Network
+from quorate.router.links.tlslink import dial_secured
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import (
     FOUNDING_BYTES_MAX,

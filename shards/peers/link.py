@@ -7,8 +7,8 @@ from typing import Final, NoReturn
 
 import trio
 
-from quorate.router.frames import Splitter
-from quorate.router.link import SocketLink
+from quorate.router.links.link import SocketLink
+from quorate.router.wire.frames import Splitter
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import HELLO_BYTES_MAX
 from quorate.shards.peers.queue import PeerQueue

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import SYSTEM_GROUP, NodeId
-from quorate.primitives.levels import (
-    LEVEL_OF_CHANGES,
-)
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.peers.handshake import Hello, Refusal, RefusalCode, decode_items

@@ -25,14 +25,14 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 import trio
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.limits import PEER_FRAME_BYTES_MAX
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
 from quorate.router.addresses import numeric_address
-from quorate.router.certificates import REVOKED, Credentials
-from quorate.router.dialing import NO_ANSWER, limit_silence, plain_reason
-from quorate.router.link import LinkLost, SocketLink
-from quorate.router.network import SYSTEM, Network, NetworkStream, Poller, Transfer, host_of
-from quorate.router.tlslink import TlsTransfer, accept_secured, dial_secured
-from quorate.router.tlssession import TlsSession
+from quorate.router.links.dialing import NO_ANSWER, limit_silence, plain_reason
+from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.network import SYSTEM, Network, NetworkStream, Poller, Transfer, host_of
+from quorate.router.links.tlslink import TlsTransfer, accept_secured, dial_secured
+from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.tls.tlssession import TlsSession
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.founding import Statement, decode_statement
 from quorate.shards.peers.handshake import (

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import ShardMap
 from quorate.shards.peers.founding import Compatibility, Founder, Joined, Statement, encode_statement
 from quorate.shards.peers.handshake import PEER_VERSION, Hello, PeerRefused, Refusal, RefusalCode

@@ -14,8 +14,8 @@ from operator import itemgetter
 from typing import Final, Protocol
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.limits import PEER_FRAME_BYTES_MAX
-from quorate.router.frames import HEADER
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.router.wire.frames import HEADER
 from quorate.shards.messages.wire import PeerFrameKind, SectionKind
 from quorate.shards.ports.effects import Priority
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 
 class Priority:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import Record
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import Record
 from quorate.raftgroup.types import Term
 
 

@@ -15,8 +15,8 @@ from typing import Any, Final, NoReturn
 
 import trio
 
-from quorate.router.dialing import limit_silence, plain_reason
-from quorate.router.network import Poller, host_of
+from quorate.router.links.dialing import limit_silence, plain_reason
+from quorate.router.links.network import Poller, host_of
 from quorate.shards.process.faults import Contained
 from quorate.shards.process.logs import log
 from quorate.shards.store.forks import close_in_children, keep_in_children
@@ -35,7 +35,7 @@ Accept = Callable[[Any, str], object]
 
 
 class AcceptedStream:
-    """An accepted connection, for a :class:`~quorate.router.link.SocketLink`."""
+    """An accepted connection, for a :class:`~quorate.router.links.link.SocketLink`."""
 
     __slots__ = ("_raw",)
 

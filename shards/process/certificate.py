@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable
 from typing import TypeVar
 
 from quorate.router.addresses import numeric_address
-from quorate.router.certificates import CertificateError, Credentials, Tls, explain, read_certificates
-from quorate.router.x509 import Certificate
+from quorate.router.tls.certificates import CertificateError, Credentials, Tls, explain, read_certificates
+from quorate.router.tls.x509 import Certificate
 
 T = TypeVar("T")
 
@@ -30,7 +30,7 @@ def objection_to_peer(certificate: Certificate | None) -> str | None:
 
 class CannotReplace(Exception):
     """New files would replace a certificate that works by one that does not. Time may change that, so each
-    :meth:`~quorate.router.certificates.Credentials.refresh` judges them anew."""
+    :meth:`~quorate.router.tls.certificates.Credentials.refresh` judges them anew."""
 
 
 class NodeCertificateCheck:

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from quorate.router.certificates import CertificateError, Tls, read_certificates
-from quorate.router.x509 import Certificate
+from quorate.router.tls.certificates import CertificateError, Tls, read_certificates
+from quorate.router.tls.x509 import Certificate
 
 REMIND_DAYS: Final = 30
 """The time before its end at which a node begins to warn of a certificate."""

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import trio
 
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.system.known_cluster import KnownCluster
 

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any, Final, Literal
 
 from quorate.primitives.errors import MachineMissing, QuorateError
-from quorate.router.certificates import CertificateError, Credentials, Tls
+from quorate.primitives.public import publish
+from quorate.router.tls.certificates import CertificateError, Credentials, Tls
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.process.certificate import NodeCertificateCheck
@@ -158,3 +159,6 @@ def text_address(text: str) -> Address | None:
     if not host or not port.isdecimal() or not 0 < int(port) < 65536:
         return None
     return host.removeprefix("[").removesuffix("]"), int(port)
+
+
+publish(DirectoryInUse, NodeFailed, StartError)

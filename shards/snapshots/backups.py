@@ -20,8 +20,8 @@ from typing import Final, NamedTuple
 
 import xxhash
 
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import decode_slots, encode_slots
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import decode_slots, encode_slots
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups
 from quorate.shards.ports.settings import EngineSettings

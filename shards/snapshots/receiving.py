@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 import xxhash
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.membership import members_of
 from quorate.raftgroup.types import HardState, Index, LogReader, Membership, Message, ReplicaId, Term
 from quorate.shards.group.group_driver import GroupDriver, SyncWait

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 import xxhash
 
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Term
 from quorate.shards.group.groups import Groups
 from quorate.shards.messages.outbox import Outbox

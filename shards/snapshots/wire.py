@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.membership import BadMembership, decode_membership, encode_membership
 from quorate.raftgroup.types import Membership, Message, MessageKind, ReplicaId
 from quorate.shards.messages.wire import RAFT_BYTES, SectionKind, decode_raft, encode_raft, section

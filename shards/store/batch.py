@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, HardState, Index, Membership, Term
 from quorate.shards.messages.log_record import encode_record
 from quorate.shards.ports.store import ReplicaIdentity, StoredReplica

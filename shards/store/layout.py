@@ -24,7 +24,7 @@ import struct
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.membership import BadMembership, decode_membership, encode_membership
 from quorate.raftgroup.types import HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.messages.checksum import crc32c, crc32c_extend

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Index, ReplicaId, Term
 from quorate.shards.messages.log_record import decode_record
 from quorate.shards.ports.store import ReplicaIdentity, StoreDamaged, StoredReplica

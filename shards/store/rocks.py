@@ -35,7 +35,7 @@ from rocksdict import (
 )
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Index, ReplicaId, Term
 from quorate.shards.ports.store import Batch, StateView, StoreDamaged, StoredReplica, StoreFailed
 from quorate.shards.store.background_threads import BackgroundThreads

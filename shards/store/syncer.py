@@ -27,7 +27,7 @@ class Durable(Protocol):
 
 
 class EventLoop(Protocol):
-    """Takes calls from other threads; see :class:`quorate.router.network.Poller`."""
+    """Takes calls from other threads; see :class:`quorate.router.links.network.Poller`."""
 
     def run_sync_soon(self, call: Callable[..., object], *args: Any) -> None:
         """Runs ``call`` on the loop's thread. May be called from any thread."""

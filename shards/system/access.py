@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.codec import pack, unpack
+from quorate.primitives.wire.codec import pack, unpack
 
 
 class Right:

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from quorate.primitives.ids import NodeId
 from quorate.primitives.levels import LEVEL, LEVEL_MIN
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.system.state import ClusterState, NodeState
 
 

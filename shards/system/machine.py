@@ -9,18 +9,12 @@ from __future__ import annotations
 import struct
 from typing import Any, ClassVar, Final, NamedTuple
 
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
-from quorate.primitives.levels import (
-    LEVEL,
-    LEVEL_MIN,
-    LEVEL_OF_ACCESS,
-    LEVEL_OF_CHANGES,
-    LEVEL_OF_ENTRIES,
-)
-from quorate.primitives.machine import OK, Context, Machine, Result, TableView, View
-from quorate.primitives.records import U32, U64, Type
+from quorate.primitives.levels import LEVEL, LEVEL_MIN, LEVEL_OF_ACCESS, LEVEL_OF_CHANGES, LEVEL_OF_ENTRIES
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, TableView, View
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import U32, U64, Type
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.ring import rebalance
 from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap

@@ -6,10 +6,10 @@ from collections.abc import Container, Mapping
 from typing import Final, NamedTuple
 
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL_MIN
-from quorate.primitives.machine import Machine
 from quorate.primitives.registry import machines
+from quorate.primitives.replicated.machine import Machine
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import HardState, Index, Membership, ReplicaId
 from quorate.router.ring import rebalance
 from quorate.router.shardmap import NodeInfo

@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.operations import Refused
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.operations import Refused
 from quorate.shards.system.records import setting_record
 
 _QUOTA: Final = "quota-"

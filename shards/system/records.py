@@ -10,12 +10,10 @@ import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from quorate.primitives.codec import pack
-from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId, PrimitiveId, Revision
-from quorate.primitives.levels import (
-    LEVEL_MIN,
-)
-from quorate.primitives.records import Internal, Query, Read, Type, encode_internal
+from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId, PrimitiveId, Revision
+from quorate.primitives.wire.records import Internal, Query, Read, Type, encode_internal
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.system.access import (
     EXPIRY,

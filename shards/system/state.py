@@ -9,10 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.levels import (
-    LEVEL_MIN,
-)
+from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import ShardMap
 from quorate.shards.system.access import NO_ACCESS, Access

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.host.requests import command, query
-from quorate.primitives.ids import GroupId, PrimitiveId
-from quorate.primitives.operations import WANTED_KEY, Key, Refused
-from quorate.primitives.records import Command, CommandBatch, Query
+from quorate.primitives.wire.ids import GroupId, PrimitiveId
+from quorate.primitives.wire.operations import WANTED_KEY, Key, Refused
+from quorate.primitives.wire.records import Command, CommandBatch, Query
 from quorate.shards.ports.requests import Origin, ProposedEntry
 
 WINDOW_US: Final = 10_000_000

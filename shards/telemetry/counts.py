@@ -10,10 +10,10 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Final
 
-from quorate.primitives.binary import u32_at
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import (
+from quorate.primitives.wire.binary import u32_at
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import (
     ANSWER_HEADER,
     Command,
     CommandBatch,

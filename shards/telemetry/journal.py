@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NamedTuple
 
-from quorate.primitives.ids import SYSTEM_GROUP
+from quorate.primitives.wire.ids import SYSTEM_GROUP
 from quorate.shards.system.state import NODE_STATES, ClusterState, Setting
 from quorate.shards.telemetry.counts import BOUNDS_US, Counts
 

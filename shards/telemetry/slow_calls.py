@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from quorate.primitives.host.requests import NAMES, command, query
-from quorate.primitives.ids import GroupId
-from quorate.primitives.operations import Refused
-from quorate.primitives.records import Command, CommandBatch, Query, Record
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import Command, CommandBatch, Query, Record
 from quorate.shards.ports.requests import ProposedEntry
 
 WINDOW_US: Final = 10_000_000

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from quorate.primitives.errors import ProtocolError
-from quorate.router.frames import FrameKind, malformed
+from quorate.router.wire.frames import FrameKind, malformed
 from quorate.shards.ports.effects import TracedCall
 
 CONTEXT_BYTES: Final = 25

@@ -12,12 +12,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from quorate.primitives.errors import Code
-from quorate.primitives.events import EventKind
 from quorate.primitives.host.history import EVENT_ID, Event, History, read_event, value_of
 from quorate.primitives.host.layout import TARGET
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.router.frames import FrameKind, encode_control
-from quorate.router.watchframes import (
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.router.wire.watchframes import (
     WatchFlag,
     WatchRequest,
     Watermark,

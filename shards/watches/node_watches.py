@@ -10,10 +10,16 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.records import Open, Query, Read, encode_open, encode_query
-from quorate.router.frames import FrameKind, encode_control
-from quorate.router.watchframes import FROM_NOW, WatchRequest, decode_credit, decode_unwatch, decode_watch
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import Open, Query, Read, encode_open, encode_query
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.router.wire.watchframes import (
+    FROM_NOW,
+    WatchRequest,
+    decode_credit,
+    decode_unwatch,
+    decode_watch,
+)
 from quorate.shards.access.audit import Caller
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups

@@ -20,4 +20,4 @@ def test_the_openers_and_exports_of_all_types_are_up_to_date() -> None:
         (openers_writer.OPENERS, openers_writer.openers), (openers_writer.PACKAGE, openers_writer.package),
     ):
         text = path.read_text(encoding="utf-8")
-        assert write(text) == text, f"the types have changed: run {COMMAND}"
+        assert write() == text, f"the types have changed: run {COMMAND}"

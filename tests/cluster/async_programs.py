@@ -13,7 +13,7 @@ import anyio
 
 import quorate
 from quorate import Check, Get, Put
-from quorate.primitives.holding import Acquirer
+from quorate.primitives.handles.holding import Acquirer
 from tests.cluster.show import Show
 from tests.helpers.waiting import GUARD_S
 

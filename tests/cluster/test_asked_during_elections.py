@@ -12,9 +12,10 @@ import trio
 
 import quorate
 from quorate.bench.nodes.cluster import NAMES
-from quorate.ops.commands import group, primitive, slot
-from quorate.ops.commands.status import status
-from quorate.ops.common import Naming, administer
+from quorate.ops.cli.common import Naming, administer
+from quorate.ops.commands.cluster import group, slot
+from quorate.ops.commands.cluster.status import status
+from quorate.ops.commands.data import primitive
 from tests.helpers.dashboard_page import Page
 from tests.helpers.devprocess import quorate as run_quorate
 from tests.helpers.nodeprocess import Cluster, a_cluster
@@ -71,7 +72,7 @@ async def test_commands_succeed_while_leaders_change_and_after_one_is_lost(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """They run in this process, since an election may be over before another process has started."""
-    monkeypatch.setattr("quorate.ops.common.ELECTION_S", 60.0)
+    monkeypatch.setattr("quorate.ops.cli.common.ELECTION_S", 60.0)
     common = Naming(url=cluster.url("n1"), timeout=GUARD_S)
     commands = (status, group.ls, partial(primitive.info, "kept"), partial(slot.locate, "kept"))
 

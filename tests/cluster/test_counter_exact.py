@@ -6,7 +6,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.ops.common import administer
+from quorate.ops.cli.common import administer
 from quorate.testing import Cluster, Node
 from tests.helpers.waiting import GUARD_S
 

@@ -18,7 +18,7 @@ from quorate.bench.etcd_api.requests import fields_of
 from quorate.bench.nodes.cluster import NAMES, PEER_PORTS, Cluster
 from quorate.bench.runs.scratch import free_port
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.messages import encode
+from quorate.shards.etcd.wire.messages import encode
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S, wait_until
 

@@ -16,10 +16,10 @@ from quorate.bench.etcd_api.requests import fields_of
 from quorate.bench.nodes.cluster import PEER_PORTS, Cluster
 from quorate.bench.runs.scratch import free_port
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.messages import encode
-from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS
 from quorate.shards.etcd.rights import LOG_IN
-from quorate.shards.etcd.source import NO_EVENTS
+from quorate.shards.etcd.watching.source import NO_EVENTS
+from quorate.shards.etcd.wire.messages import encode
+from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS
 from tests.helpers.devprocess import quorate
 from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -16,7 +16,7 @@ import trio
 
 import quorate
 from quorate.bench.nodes.process import NodeProcess
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.ports.store import Batch
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore, StoreSettings

@@ -16,7 +16,7 @@ import yaml
 from quorate.ops.kubernetes.api import Api, path_of
 from quorate.ops.kubernetes.controller import Controller
 from quorate.ops.kubernetes.objects import VERSION
-from quorate.router.certificates import Tls
+from quorate.router.tls.certificates import Tls
 from tests.helpers.devprocess import ROOT, quorate
 from tests.helpers.fake_kubernetes import FakeKubernetes, Refused, refusing
 from tests.helpers.fake_pods import NAMESPACE, Pods, path

@@ -14,7 +14,7 @@ import trio
 import quorate
 from quorate.bench.holding.__main__ import change_groups
 from quorate.bench.holding.holders import Holders
-from quorate.ops.common import administer
+from quorate.ops.cli.common import administer
 from quorate.router.session.settings import SessionSettings
 from quorate.router.slots import slot_of_name
 from quorate.testing import cluster

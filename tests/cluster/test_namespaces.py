@@ -129,8 +129,8 @@ def test_the_command_deletes_the_default_namespace_only_if_told_so(run: Run, nod
 
 def test_at_a_terminal_the_command_asks_first(run: Run, node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
     fill(node, "asked", "a", "b")
-    monkeypatch.setattr("quorate.ops.confirming.can_ask", lambda: True)
-    monkeypatch.setattr("quorate.ops.commands.namespace.can_ask", lambda: True)
+    monkeypatch.setattr("quorate.ops.cli.confirming.can_ask", lambda: True)
+    monkeypatch.setattr("quorate.ops.commands.data.namespace.can_ask", lambda: True)
     monkeypatch.setattr("sys.stdin", io.StringIO("\ny\n"))
     code, _, errors = run("namespace", "delete", "asked")
     assert code == 4 and "Delete the namespace 'asked' and everything in it (2 primitives)? [y/N]" in errors

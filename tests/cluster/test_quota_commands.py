@@ -14,7 +14,7 @@ import trio
 import quorate
 import quorate.testing
 from quorate.blocking import Replica, connect
-from quorate.ops import app
+from quorate.ops.cli import app
 from quorate.shards.node.quotas import QuotaMeter
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -14,7 +14,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.node.node import run_node
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.process.config import NodeConfig

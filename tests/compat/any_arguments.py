@@ -6,8 +6,7 @@ import random
 from collections.abc import Iterator
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.types.etcd.wire import (
     EtcdCheck,
     EtcdDelete,
     EtcdPut,
@@ -15,8 +14,9 @@ from quorate.primitives.etcd_steps import (
     EtcdTransaction,
     encode_transaction,
 )
-from quorate.primitives.kv_machine import Step
-from quorate.primitives.operations import (
+from quorate.primitives.types.kv.machine import Step
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.operations import (
     Argument,
     Body,
     Boolean,

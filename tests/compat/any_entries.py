@@ -8,8 +8,8 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     FOLLOWS_MOVES,
     Close,
     Command,

@@ -14,12 +14,12 @@ import trio
 
 from quorate import Client, QuorateError, SessionLost, UpgradeNeeded
 from quorate.primitives.errors import Code
+from quorate.primitives.handles.reference import Reference
 from quorate.primitives.host.requests import NAMES, OPERATIONS
 from quorate.primitives.levels import LEVEL_MIN
-from quorate.primitives.operations import Operation
-from quorate.primitives.own_machine import MachineMachine
-from quorate.primitives.records import Type, encode_answer
-from quorate.primitives.reference import Reference
+from quorate.primitives.types.machine.machine import MachineMachine
+from quorate.primitives.wire.operations import Operation
+from quorate.primitives.wire.records import Type, encode_answer
 from tests.compat.any_arguments import Arguments
 from tests.helpers.waiting import GUARD_S
 

@@ -16,7 +16,7 @@ import trio
 from quorate import UpgradeNeeded, connect
 from quorate.bench.nodes.cluster import NAMES
 from quorate.bench.nodes.process import NodeProcess
-from quorate.primitives.codec import encode_key
+from quorate.primitives.wire.codec import encode_key
 from quorate.router.grpc.status import Status
 from tests.compat.everything import REPLACED, SHARED
 from tests.compat.small_client import COUNTER_TYPE, MAP_TYPE, SmallClient

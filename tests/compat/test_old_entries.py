@@ -13,9 +13,9 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import CATALOG_ID
-from quorate.primitives.own_machine import MachineMachine
-from quorate.primitives.records import Type, decode_entry, decode_record
+from quorate.primitives.types.machine.machine import MachineMachine
+from quorate.primitives.wire.ids import CATALOG_ID
+from quorate.primitives.wire.records import Type, decode_entry, decode_record
 from tests.compat.any_entries import Entries
 from tests.compat.apply_entries import Replica
 from tests.compat.former import LEVELS, RELEASES

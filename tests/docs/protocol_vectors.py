@@ -1,6 +1,6 @@
 """The test vectors of the client protocol, as the code makes them.
 
-    .venv/bin/python -m tests.docs.protocol_vectors      # writes docs/protocol-vectors.json anew
+    .venv/bin/python -m tests.docs.protocol_vectors      # part of `make generated`
 """
 
 from __future__ import annotations
@@ -11,10 +11,11 @@ from datetime import UTC, datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, Found, create_arguments, encode_found
-from quorate.primitives.ids import (
+from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import (
     CATALOG_ID,
     GROUP_SLOT,
     SLOTS,
@@ -24,8 +25,7 @@ from quorate.primitives.ids import (
     Revision,
     SlotId,
 )
-from quorate.primitives.map_machine import MapMachine, Op, QueryOp
-from quorate.primitives.records import (
+from quorate.primitives.wire.records import (
     FOLLOWS_MOVES,
     Command,
     CommandBatch,
@@ -45,8 +45,10 @@ from quorate.primitives.records import (
     encode_query,
     encode_register,
 )
-from quorate.router.connection import CAPABILITIES, Welcome, encode_hello, encode_refused, encode_welcome
-from quorate.router.frames import (
+from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
+from quorate.router.slots import partition_of_key, slot_of_name, slot_of_partition
+from quorate.router.wire.connection import CAPABILITIES, Welcome, encode_hello, encode_refused, encode_welcome
+from quorate.router.wire.frames import (
     HEADER_BYTES,
     KIND_NAMES,
     FrameKind,
@@ -55,9 +57,7 @@ from quorate.router.frames import (
     encode_control,
     encode_requests,
 )
-from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
-from quorate.router.slots import partition_of_key, slot_of_name, slot_of_partition
-from quorate.router.watchframes import (
+from quorate.router.wire.watchframes import (
     WatchRequest,
     Watermark,
     encode_event,
@@ -67,7 +67,7 @@ from quorate.router.watchframes import (
     encode_watermarks,
 )
 
-FILE: Final = Path(__file__).parents[2] / "docs" / "protocol-vectors.json"
+FILE: Final = Path(__file__).parents[2] / "docs" / "reference" / "protocol-vectors.generated.json"
 SALT: Final = bytes(range(16))
 SESSION_ID: Final = bytes(range(16, 32))
 CLUSTER_ID: Final = b"c" * 16

@@ -33,6 +33,7 @@ def copy(tmp_path_factory: pytest.TempPathFactory) -> Path:
         (folder / name).write_bytes((ROOT / name).read_bytes())
     for kind, where, text in BLOCK.findall(PAGE):
         if kind == "file":
+            (folder / where).parent.mkdir(exist_ok=True)
             (folder / where).write_text(text)
         elif kind == "insert":
             insert(folder, where, text)

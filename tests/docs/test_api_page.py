@@ -16,13 +16,13 @@ import quorate.testing
 from tests.helpers.devprocess import ROOT, environment
 from tests.helpers.waiting import GUARD_S
 
-PAGE = (ROOT / "docs" / "api.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs" / "reference" / "api.generated.md").read_text(encoding="utf-8")
 
 
 @pytest.fixture(scope="module")
 def api() -> Any:
     """The program that writes the page."""
-    spec = spec_from_file_location("api", ROOT / "docs" / "api.py")
+    spec = spec_from_file_location("api", ROOT / "docs" / "tools" / "api.py")
     assert spec is not None and spec.loader is not None
     module = module_from_spec(spec)
     spec.loader.exec_module(module)

@@ -7,7 +7,7 @@ from inspect import signature
 
 import pytest
 
-from quorate.ops.app import run
+from quorate.ops.cli.app import run
 from quorate.primitives.registry import handle
 from quorate.router.client.client import Client
 from tests.helpers.devprocess import ROOT

@@ -20,7 +20,7 @@ from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 PACKAGES = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
 BLOCK = re.compile(r"<!-- runnable -->\n```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 MARK = "@@ the command ended @@"

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), *sorted((ROOT / "bench").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), *sorted((ROOT / "bench").glob("*.md"))]
 LINK = re.compile(r"\]\(([^)\s:]*?)(?:#([^)\s]+))?\)")
 CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
-NAMED = re.compile(r"\bdocs/([a-z-]+\.md)(?:#([a-z0-9-]+))?")
+NAMED = re.compile(r"\bdocs/([a-z/.-]+\.md)(?:#([a-z0-9-]+))?")
 """How sources and deployed files name a page."""
 SOURCES = [
     path

@@ -12,7 +12,7 @@ from quorate.bench.processes.faults_all import LOADED
 from quorate.bench.world.faults import KINDS
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 FOLDERS = (
     "bench", "docs", "examples", "ops", "primitives", "quorate", "raftgroup", "router", "shards", "tests",
 )

@@ -97,7 +97,7 @@ def test_the_guides_commands_do_what_it_shows(tmp_path: Path) -> None:
 
 def test_a_secure_cluster_comes_from_nothing_by_one_page(tmp_path: Path) -> None:
     """On a loopback address of its own, since the page names its ports."""
-    text = (ROOT / "docs/secure-cluster.md").read_text(encoding="utf-8").replace("127.0.0.1", "127.83.0.1")
+    text = (ROOT / "docs/security/secure-cluster.md").read_text("utf-8").replace("127.0.0.1", "127.83.0.1")
     place = tmp_path / "empty"
     place.mkdir()
     shell = Shell(tmp_path, "")

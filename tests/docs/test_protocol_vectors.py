@@ -9,12 +9,12 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import decode_key, decode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.records import Kind, Type, decode_query, decode_record
-from quorate.router.frames import HEADER_BYTES, KIND_NAMES, FrameKind, Splitter, decode_control
+from quorate.primitives.wire.codec import decode_key, decode_value
+from quorate.primitives.wire.records import Kind, Type, decode_query, decode_record
 from quorate.router.shardmap import ShardMap
+from quorate.router.wire.frames import HEADER_BYTES, KIND_NAMES, FrameKind, Splitter, decode_control
 from tests.docs.protocol_vectors import ANSWERS, FILE, FRAMES, KEYS, MAP, RECORDS, VALUES, vectors
 
 PAGE = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text(encoding="utf-8")

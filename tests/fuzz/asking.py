@@ -9,9 +9,9 @@ from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.records import (
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import (
     Answer,
     Command,
     Kind,
@@ -23,8 +23,8 @@ from quorate.primitives.records import (
     encode_register,
 )
 from quorate.raftgroup.types import Index
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from quorate.router.slots import slot_of_name
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from tests.fuzz.whole_nodes import Stage
 from tests.helpers.local_group import config_of
 

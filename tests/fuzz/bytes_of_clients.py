@@ -6,11 +6,12 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import GroupId, NodeId, Revision
-from quorate.primitives.limits import CLIENT_FRAME_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
-from quorate.primitives.position import WHOLE
-from quorate.primitives.records import Answer, encode_answer, encode_batch_answer, encode_batch_ok
-from quorate.router.connection import (
+from quorate.primitives.wire.ids import GroupId, NodeId, Revision
+from quorate.primitives.wire.limits import CLIENT_FRAME_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
+from quorate.primitives.wire.position import WHOLE
+from quorate.primitives.wire.records import Answer, encode_answer, encode_batch_answer, encode_batch_ok
+from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
+from quorate.router.wire.connection import (
     REFUSAL_CHARS_MAX,
     Capabilities,
     Connection,
@@ -24,7 +25,7 @@ from quorate.router.connection import (
     encode_refused,
     encode_welcome,
 )
-from quorate.router.frames import (
+from quorate.router.wire.frames import (
     HEADER_BYTES,
     VERSION,
     AnswerReader,
@@ -38,8 +39,7 @@ from quorate.router.frames import (
     encode_frame,
     encode_requests,
 )
-from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
-from quorate.router.watchframes import (
+from quorate.router.wire.watchframes import (
     WatchRequest,
     Watermark,
     decode_credit,
@@ -215,7 +215,7 @@ def watch_frames(data: bytes) -> None:
 
 
 def _a_map() -> bytes:
-    from quorate.primitives.ids import SLOTS
+    from quorate.primitives.wire.ids import SLOTS
 
     nodes = {NodeId(n): NodeInfo(NodeId(n), f"n{n}", f"h{n}:1", f"h{n}:2", bytes(16)) for n in (1, 2)}
     groups = {GroupId(1): GroupInfo(GroupId(1), ((1, NodeId(1)), (2, NodeId(2))))}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.membership import BadMembership, decode_membership, encode_membership
 from quorate.raftgroup.types import Entry, EntryKind, Index, Membership, Message, MessageKind, ReplicaId, Term
 from quorate.shards.messages.wire import (

@@ -4,21 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from quorate.router.connection import encode_hello
-from quorate.router.frames import encode_frame
+from quorate.router.wire.connection import encode_hello
+from quorate.router.wire.frames import encode_frame
 from quorate.shards.messages.wire import PeerFrameKind, SectionKind, encode_read_ask, frame, section
 from quorate.shards.peers.founding import Statement, encode_statement
-from quorate.shards.peers.handshake import (
-    PEER_VERSION,
-    Hello,
-    Purpose,
-    Refusal,
-    RefusalCode,
-    encode_refused,
-)
-from quorate.shards.peers.handshake import (
-    encode_hello as encode_peer_hello,
-)
+from quorate.shards.peers.handshake import PEER_VERSION, Hello, Purpose, Refusal, RefusalCode, encode_refused
+from quorate.shards.peers.handshake import encode_hello as encode_peer_hello
 from quorate.shards.peers.membership import JoinRequest, encode_request
 from quorate.shards.system.levels import OWN_LEVELS
 from tests.fuzz.targets import TARGETS

@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from random import Random
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.ids import CATALOG_ID
-from quorate.primitives.records import Answer, Type
 from quorate.primitives.registry import machines
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import CATALOG_ID
+from quorate.primitives.wire.records import Answer, Type
 from tests.helpers.local_group import small_group
 
 COMMANDS: Final = 20_000

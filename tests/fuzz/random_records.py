@@ -11,10 +11,11 @@ from random import Random
 from typing import Final
 
 from quorate.bench.micro.names import name_in
-from quorate.primitives.codec import encode_key
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import (
+from quorate.primitives.registry import machines
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.ids import (
     CATALOG_ID,
     GROUP_SLOT,
     SLOTS,
@@ -24,8 +25,8 @@ from quorate.primitives.ids import (
     Revision,
     SlotId,
 )
-from quorate.primitives.position import WHOLE
-from quorate.primitives.records import (
+from quorate.primitives.wire.position import WHOLE
+from quorate.primitives.wire.records import (
     Answer,
     Command,
     CommandBatch,
@@ -40,9 +41,14 @@ from quorate.primitives.records import (
     encode_query,
     encode_register,
 )
-from quorate.primitives.registry import machines
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_control, encode_requests
-from quorate.router.watchframes import WatchRequest, encode_watch
+from quorate.router.wire.frames import (
+    HEADER_BYTES,
+    FrameKind,
+    decode_answers,
+    encode_control,
+    encode_requests,
+)
+from quorate.router.wire.watchframes import WatchRequest, encode_watch
 from tests.fuzz.random_commands import Commands
 from tests.fuzz.whole_nodes import Stage
 from tests.helpers.local_group import config_of

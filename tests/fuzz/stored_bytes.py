@@ -5,10 +5,10 @@ from __future__ import annotations
 import struct
 from typing import Any, Final
 
-from quorate.primitives.codec import decode_key, decode_value, encode_key, encode_value, pack, unpack
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.records import (
+from quorate.primitives.wire.codec import decode_key, decode_value, encode_key, encode_value, pack, unpack
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     BadRecord,
     Close,
     Command,

@@ -9,11 +9,11 @@ from typing import Any, Final
 import cbor2
 import pytest
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GROUP_SLOT, SLOTS, GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.limits import ENVELOPE_BYTES_MAX, INT_MAX, KEEPALIVE_LEASES_MAX
-from quorate.primitives.records import (
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GROUP_SLOT, SLOTS, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX, INT_MAX, KEEPALIVE_LEASES_MAX
+from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
     Query,
@@ -23,7 +23,7 @@ from quorate.primitives.records import (
     encode_query,
     encode_register,
 )
-from quorate.router.frames import (
+from quorate.router.wire.frames import (
     HEADER_BYTES,
     VERSION,
     FrameKind,
@@ -31,7 +31,7 @@ from quorate.router.frames import (
     encode_control,
     encode_requests,
 )
-from quorate.router.watchframes import WatchRequest, encode_watch
+from quorate.router.wire.watchframes import WatchRequest, encode_watch
 from quorate.shards.admin.admin import Administration
 from quorate.shards.messages.wire import SectionKind
 from quorate.shards.store.wal import BLOCK_BYTES, WalFault, read_wal

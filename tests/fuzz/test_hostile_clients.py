@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.map_machine import MapMachine, Op, QueryOp
-from quorate.primitives.records import Query, Read, Register, encode_query, encode_register
-from quorate.router.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
+from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.records import Query, Read, Register, encode_query, encode_register
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
 from quorate.shards.group.reads import ANSWER_BYTES_A_ROUND
 from quorate.shards.jobs.deletions import DELETIONS_MAX
 from tests.fuzz.asking import GROUP, ID, Asking

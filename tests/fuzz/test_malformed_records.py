@@ -10,15 +10,15 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.codec import decode_key, encode_key, encode_value, pack
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.handle import together
+from quorate.primitives.handles.handle import together
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId
-from quorate.primitives.map_machine import Flag, MapMachine, Op, QueryOp
-from quorate.primitives.pages import decode_page
-from quorate.primitives.queue_machine import QueueMachine
-from quorate.primitives.records import (
+from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
+from quorate.primitives.types.queue.machine import QueueMachine
+from quorate.primitives.wire.codec import decode_key, encode_key, encode_value, pack
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import (
     CommandBatch,
     Query,
     Type,

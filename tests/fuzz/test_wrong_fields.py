@@ -10,9 +10,9 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
-from quorate.primitives.operations import Operation
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId
+from quorate.primitives.wire.operations import Operation
+from quorate.primitives.wire.records import (
     Query,
     Type,
     command_head,

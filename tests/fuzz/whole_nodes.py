@@ -15,14 +15,14 @@ from typing import Any, Final
 
 from quorate.bench.world.clock import Heap, Seed, Trace
 from quorate.bench.world.cluster import Cluster
-from quorate.primitives.codec import pack, unpack
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.records import CommandBatch, Register, Type, encode_batch, encode_register
 from quorate.primitives.registry import machines
-from quorate.router.connection import Connection, Role, Welcome, encode_hello, encode_welcome
-from quorate.router.frames import HEADER_BYTES, VERSION, FrameKind, encode_control, encode_requests
-from quorate.router.watchframes import WatchRequest, encode_watch
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import CommandBatch, Register, Type, encode_batch, encode_register
+from quorate.router.wire.connection import Connection, Role, Welcome, encode_hello, encode_welcome
+from quorate.router.wire.frames import HEADER_BYTES, VERSION, FrameKind, encode_control, encode_requests
+from quorate.router.wire.watchframes import WatchRequest, encode_watch
 from quorate.shards.access.audit import Caller
 from quorate.shards.messages.wire import (
     SectionKind,

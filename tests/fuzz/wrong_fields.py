@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_key, encode_value, pack
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.replicated.sorted_entries import Prefix
+from quorate.primitives.types.etcd.wire import (
     EtcdPut,
     EtcdRange,
     EtcdTransaction,
@@ -18,9 +18,11 @@ from quorate.primitives.etcd_steps import (
     encode_range,
     encode_transaction,
 )
-from quorate.primitives.limits import ENCODED_KEY_BYTES_MAX, INT_MIN, NAME_BYTES_MAX
-from quorate.primitives.map_machine import MapMachine, QueryOp
-from quorate.primitives.operations import (
+from quorate.primitives.types.map.machine import MapMachine, QueryOp
+from quorate.primitives.types.tree.machine import NodePath
+from quorate.primitives.wire.codec import encode_key, encode_value, pack
+from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX, INT_MIN, NAME_BYTES_MAX
+from quorate.primitives.wire.operations import (
     Argument,
     Body,
     Boolean,
@@ -33,9 +35,7 @@ from quorate.primitives.operations import (
     Operation,
     Text,
 )
-from quorate.primitives.sorted_entries import Prefix
-from quorate.primitives.transaction_records import Part, PartKind, encode_parts
-from quorate.primitives.tree_machine import NodePath
+from quorate.primitives.wire.transaction_records import Part, PartKind, encode_parts
 
 KEY: Final = encode_key("key")
 NODE: Final = encode_key("key\0")

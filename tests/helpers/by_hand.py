@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import trio
 
-from quorate.primitives.limits import CLIENT_FRAME_BYTES_MAX
-from quorate.router.frames import Splitter
+from quorate.primitives.wire.limits import CLIENT_FRAME_BYTES_MAX
+from quorate.router.wire.frames import Splitter
 from tests.helpers.waiting import GUARD_S
 
 

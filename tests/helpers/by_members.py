@@ -4,10 +4,10 @@
 from __future__ import annotations
 
 from quorate.bench.world.disk import Disk
-from quorate.primitives.codec import unpack
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.primitives.records import decode_answer
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.engine.engine import Engine
 from quorate.shards.ports.requests import NodePart, Origin

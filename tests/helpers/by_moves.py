@@ -7,19 +7,19 @@ from functools import partial
 from itertools import count
 from typing import Any
 
-from quorate.primitives.counter_machine import NUMBER, CounterMachine
-from quorate.primitives.counter_machine import Op as CounterOp
-from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, SYSTEM_GROUP, GroupId, NodeId, PrimitiveId, SlotId
-from quorate.primitives.lock_machine import LockMachine
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.lock_machine import QueryOp as LockQuery
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.map_machine import Op as MapOp
-from quorate.primitives.map_machine import QueryOp as MapQuery
-from quorate.primitives.records import (
+from quorate.primitives.types.counter.machine import NUMBER, CounterMachine
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
+from quorate.primitives.types.lock.machine import LockMachine
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.lock.machine import QueryOp as LockQuery
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.types.map.machine import QueryOp as MapQuery
+from quorate.primitives.wire.ids import CATALOG_ID, SYSTEM_GROUP, GroupId, NodeId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import (
     FOLLOWS_MOVES,
     Answer,
     Command,

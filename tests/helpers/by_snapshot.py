@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from random import Random
 
 from quorate.bench.world.disk import Disk, SimStore
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import Register, encode_register
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import Register, encode_register
 from quorate.raftgroup.types import Config
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.access.audit import Caller

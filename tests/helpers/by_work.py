@@ -8,7 +8,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from quorate.bench.world.disk import Disk, SimStore
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.engine.engine import Engine
 from quorate.shards.messages.wire import RAFT_BYTES, SectionKind, sections

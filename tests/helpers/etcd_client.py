@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.bench.etcd_api.client import Connection, Stream
 from quorate.bench.etcd_api.requests import fields_of
-from quorate.shards.etcd.messages import Fields, encode
+from quorate.shards.etcd.wire.messages import Fields, encode
 
 PATHS = {
     "Put": "etcdserverpb.KV", "Range": "etcdserverpb.KV", "DeleteRange": "etcdserverpb.KV",

@@ -10,11 +10,11 @@ import trio
 
 from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
-from quorate.router.poller import SystemPoller
+from quorate.router.links.poller import SystemPoller
 from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.link import Direct, Link
 from quorate.shards.etcd.methods import Exchange, Streaming, Unary
-from quorate.shards.etcd.port import Port
+from quorate.shards.etcd.serving.link import Direct, Link
+from quorate.shards.etcd.serving.port import Port
 from tests.helpers.grpcclient import GrpcClient, Reply
 from tests.helpers.waiting import GUARD_S
 

@@ -9,7 +9,9 @@ from typing import Any
 import trio
 
 from quorate.primitives.errors import Compacted, Unavailable
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.handles.watch import StreamEvent
+from quorate.primitives.replicated.versions import RANGE_REMOVED
+from quorate.primitives.types.etcd.wire import (
     END,
     HEAD,
     PUT_PART,
@@ -19,17 +21,15 @@ from quorate.primitives.etcd_steps import (
     EtcdRange,
     Refusal,
 )
-from quorate.primitives.events import EventKind
-from quorate.primitives.kv_versions import RANGE_REMOVED
-from quorate.primitives.records import U32
-from quorate.primitives.watch import StreamEvent
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.records import U32
 from quorate.shards.etcd.crowd import Crowd
-from quorate.shards.etcd.feed import Feed
-from quorate.shards.etcd.messages import Message, decode, encode
 from quorate.shards.etcd.methods import Drain
-from quorate.shards.etcd.refusals import TIMED_OUT, refusal
 from quorate.shards.etcd.space import REQUEST_S, Found, State
-from quorate.shards.etcd.watches import serve_watches
+from quorate.shards.etcd.watching.feed import Feed
+from quorate.shards.etcd.watching.watches import serve_watches
+from quorate.shards.etcd.wire.messages import Message, decode, encode
+from quorate.shards.etcd.wire.refusals import TIMED_OUT, refusal
 
 PROGRESS_S = 100.0
 """The interval of progress notices."""

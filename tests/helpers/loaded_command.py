@@ -140,14 +140,14 @@ def _run(program: str) -> None:
 
 def _main() -> None:
     # What most commands and programs load. Each command loads its own module.
-    import quorate.ops.app
-    import quorate.ops.common
-    import quorate.ops.output
+    import quorate.ops.cli.app
+    import quorate.ops.cli.common
+    import quorate.ops.cli.output
     import quorate.router.blocking.client
     import quorate.router.client.asyncio_driver
     import quorate.router.client.client
     import quorate.router.client.trio_driver  # noqa: F401
-    from quorate.ops.main import main
+    from quorate.ops.cli.main import main
 
     gc.collect()
     gc.freeze()  # Commands share these objects' memory as long as no collection writes to them.

@@ -29,11 +29,12 @@ from quorate.primitives.host.applier import Applied, Applier, ApplierLimits
 from quorate.primitives.host.catalog import CatalogMachine, CatalogOp, create_arguments, decode_found
 from quorate.primitives.host.history import AGE_SLACK_MS
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.limits import HISTORY_AGE_MS
-from quorate.primitives.machine import Machine
-from quorate.primitives.machine_loading import machine_name
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.replicated.machine import Machine
+from quorate.primitives.types.machine.machine_loading import machine_name
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import HISTORY_AGE_MS
+from quorate.primitives.wire.records import (
     ANSWER_HEADER,
     U32,
     U64,
@@ -64,8 +65,7 @@ from quorate.primitives.records import (
     encode_open,
     encode_register,
 )
-from quorate.primitives.registry import machines
-from quorate.primitives.together import SEPARATOR
+from quorate.primitives.wire.together import SEPARATOR
 
 SLOTS_HERE: Final = 64
 SLOT: Final = SlotId(7)

@@ -11,12 +11,14 @@ from typing import Any
 import trio
 
 from quorate.primitives.errors import ERRORS, Code, QuorateError, SessionLost, TypeMismatch
-from quorate.primitives.gathering import Gathering
-from quorate.primitives.handle import Cancellable, Causal, ClientPort, LeaseState, ReadLevel
+from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.handles.handle import Cancellable, Causal, ClientPort, LeaseState, ReadLevel
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found, lookup_query
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId, SlotId
-from quorate.primitives.position import Position
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, SlotId
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import (
     Answer,
     Delete,
     FinishDeletion,
@@ -27,8 +29,6 @@ from quorate.primitives.records import (
     encode_finish_deletion,
     encode_open,
 )
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import BUFFER_BYTES, WatchPort
 from tests.helpers.local_group import EPOCH, Group, Session, slot_of
 from tests.helpers.local_watch import CLUSTER_ID, LocalWatch
 

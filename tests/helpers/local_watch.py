@@ -8,19 +8,19 @@ from types import TracebackType
 import trio
 
 from quorate.primitives.errors import Compacted, Deleted
-from quorate.primitives.events import EventKind
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import PROGRESS, StreamEvent
 from quorate.primitives.host.history import EVENT_ID, Event, History, value_of
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.position import NUMBER_BITS, WHOLE, Position, mark_of
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import PROGRESS, StreamEvent
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.position import NUMBER_BITS, WHOLE, Position, mark_of
 from tests.helpers.local_group import Group, slot_of
 
 CLUSTER_ID = b"cluster-of-tests"
 
 
 class LocalWatch:
-    """See ``quorate.primitives.watch.WatchPort``."""
+    """See ``quorate.primitives.handles.watch.WatchPort``."""
 
     def __init__(
         self, group: Group, ref: Reference, resolve: Callable[[], bool], partition: Callable[[], int], *,

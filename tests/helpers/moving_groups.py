@@ -14,7 +14,6 @@ from typing import Any
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applied, Applier, ApplierLimits
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, lookup_query
-from quorate.primitives.host.export import SlotExport
 from quorate.primitives.host.history import HistoryLimits
 from quorate.primitives.host.layout import (
     GROUP_NAMES,
@@ -24,9 +23,11 @@ from quorate.primitives.host.layout import (
     table_prefix,
     timer_slot,
 )
-from quorate.primitives.host.moves import FOLLOWS
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, SlotId
-from quorate.primitives.records import (
+from quorate.primitives.host.moving.export import SlotExport
+from quorate.primitives.host.moving.moves import FOLLOWS
+from quorate.primitives.registry import machines
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
     EndSession,
@@ -49,7 +50,6 @@ from quorate.primitives.records import (
     encode_slots,
     wants_flush,
 )
-from quorate.primitives.registry import machines
 from tests.helpers.local_group import MemoryRows, answers_of
 
 INCARNATION = 0x2B7E

@@ -11,11 +11,11 @@ from typing import Any
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import GROUP_SLOT, GroupId, Revision
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX
-from quorate.primitives.position import REVISION_GAP
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, Revision
+from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX
+from quorate.primitives.wire.position import REVISION_GAP
+from quorate.primitives.wire.records import (
     FOLLOWS_MOVES,
     Command,
     CommandBatch,

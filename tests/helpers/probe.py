@@ -6,8 +6,8 @@ from typing import Any, ClassVar
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import ApplierLimits
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.ids import PrimitiveId
 from tests.helpers.local_group import LIMITS, Client, Group, small_group
 
 DATA = 0

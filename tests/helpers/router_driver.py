@@ -9,10 +9,10 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
-from quorate.primitives.counter_machine import QueryOp
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import Answer
-from quorate.primitives.reference import Reference
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.counter.machine import QueryOp
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import Answer
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
 from quorate.router.session.leases import LeaseClock

@@ -8,13 +8,14 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final
 
-from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code, ProtocolError
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import decode_found, lookup_id_query
-from quorate.primitives.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision, SlotId
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     U32,
     BadRecord,
     Command,
@@ -36,8 +37,9 @@ from quorate.primitives.records import (
     encode_fire,
     encode_open,
 )
-from quorate.primitives.registry import machines
-from quorate.router.connection import (
+from quorate.router.ring import rebalance
+from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
+from quorate.router.wire.connection import (
     CAPABILITIES,
     Connection,
     Role,
@@ -47,9 +49,13 @@ from quorate.router.connection import (
     encode_welcome,
     negotiate,
 )
-from quorate.router.frames import FrameKind, decode_control, decode_requests, encode_answers, encode_control
-from quorate.router.ring import rebalance
-from quorate.router.shardmap import GroupInfo, NodeInfo, ShardMap
+from quorate.router.wire.frames import (
+    FrameKind,
+    decode_control,
+    decode_requests,
+    encode_answers,
+    encode_control,
+)
 from tests.helpers.local_group import MemoryRows
 from tests.helpers.router_streams import ModelStreams
 

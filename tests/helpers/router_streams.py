@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.history import EVENT_ID, History, value_of
-from quorate.primitives.ids import GroupId, PrimitiveId, SlotId
-from quorate.router.frames import FrameKind, encode_control
-from quorate.router.watchframes import (
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, SlotId
+from quorate.router.wire.frames import FrameKind, encode_control
+from quorate.router.wire.watchframes import (
     WatchFlag,
     WatchRequest,
     Watermark,

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from quorate.primitives import kv_versions
-from quorate.primitives.etcd import Etcd
-from quorate.primitives.etcd_steps import EtcdPut
 from quorate.primitives.host.layout import table_prefix
-from quorate.primitives.records import Answer
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.types.etcd.handle import Etcd
+from quorate.primitives.types.etcd.wire import EtcdPut
+from quorate.primitives.wire.records import Answer
 from quorate.shards.etcd.space import KeySpace, Member
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort

@@ -9,8 +9,8 @@ from typing import Any, Final
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
-from quorate.primitives.records import (
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import (
     Query,
     Read,
     Register,
@@ -19,7 +19,7 @@ from quorate.primitives.records import (
     encode_query,
     encode_register,
 )
-from quorate.router.frames import HEADER_BYTES, decode_control, encode_control
+from quorate.router.wire.frames import HEADER_BYTES, decode_control, encode_control
 from quorate.shards.access.audit import Caller
 from quorate.shards.system.access import ANY_TYPE, EVERYTHING, Grant, Right, Token
 from quorate.shards.system.records import role_record, switch_record, user_record

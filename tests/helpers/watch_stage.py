@@ -9,9 +9,10 @@ from typing import Any, Final
 from quorate.primitives.host.applier import Applier, ApplierLimits
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.history import HistoryLimits
-from quorate.primitives.ids import CATALOG_ID, GroupId, NodeId
-from quorate.primitives.map_machine import MapMachine, Op
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.types.map.machine import MapMachine, Op
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, NodeId
+from quorate.primitives.wire.records import (
     U64,
     Move,
     MoveStep,
@@ -22,10 +23,9 @@ from quorate.primitives.records import (
     encode_move,
     encode_slots,
 )
-from quorate.primitives.registry import machines
 from quorate.raftgroup.types import Membership, ReplicaId
-from quorate.router.frames import HEADER_BYTES, FrameKind, encode_control
-from quorate.router.watchframes import (
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control
+from quorate.router.wire.watchframes import (
     FROM_NOW,
     WatchRequest,
     WireEvent,

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from quorate.primitives.errors import Code
-from quorate.primitives.pages import decode_page
-from quorate.primitives.records import Answer
-from quorate.primitives.work_queue import WorkQueue
-from quorate.primitives.work_queue_machine import INFO, STATS, Op, QueryOp, WorkQueueMachine
-from quorate.primitives.work_queue_tasks import TASK
+from quorate.primitives.types.work_queue.handle import WorkQueue
+from quorate.primitives.types.work_queue.machine import INFO, STATS, Op, QueryOp, WorkQueueMachine
+from quorate.primitives.types.work_queue.machine_tasks import TASK
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import Answer
 from tests.helpers.local_group import Group, OnePrimitive, Session
 from tests.helpers.local_port import LocalPort
 

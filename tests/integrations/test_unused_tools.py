@@ -22,7 +22,7 @@ def loaded(program: str) -> set[str]:
 
 
 def test_a_program_that_uses_no_integration_loads_none() -> None:
-    modules = loaded("import quorate.blocking, quorate.testing, quorate.ops.app\nfrom quorate import *")
+    modules = loaded("import quorate.blocking, quorate.testing, quorate.ops.cli.app\nfrom quorate import *")
     assert not modules & {*TOOLS, "quorate.ops.integrations"}
 
 

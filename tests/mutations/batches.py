@@ -9,15 +9,15 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.context import WAITER, HostContext
 from quorate.primitives.host.deduplication import DeduplicationTable
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import Answer, CommandBatch, encode_answer, encode_batch_answer
-from quorate.router.frames import HEADER_BYTES, AnswerReader, encode_answers
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import Answer, CommandBatch, encode_answer, encode_batch_answer
 from quorate.router.session.calls import Call
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.core import SessionCore
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.pipelines import Pipeline
 from quorate.router.session.routes import NodeLink
+from quorate.router.wire.frames import HEADER_BYTES, AnswerReader, encode_answers
 from tests.mutations.registry import Patch, mutation
 from tests.mutations.suites import BATCHES
 

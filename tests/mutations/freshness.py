@@ -10,7 +10,7 @@ from quorate.router.session import watches as session_watches
 from quorate.router.session.connections import Outgoing
 from quorate.router.session.reads import GroupReads
 from quorate.router.session.streams import WatchStream
-from quorate.router.watchframes import Watermark, WireEvent
+from quorate.router.wire.watchframes import Watermark, WireEvent
 from quorate.shards.group.follower_reads import FollowerReads
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.watches import group_watches as streams

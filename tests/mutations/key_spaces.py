@@ -5,17 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.primitives import (
-    etcd_leases,
-    etcd_revisions,
-    etcd_transactions,
-    kv_leases,
-    kv_machine,
-    kv_versions,
-)
-from quorate.primitives.etcd_steps import EtcdCheck, EtcdTarget
-from quorate.primitives.kv_versions import Passing, Row
-from quorate.primitives.machine import Context, View
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.replicated.versions import Passing, Row
+from quorate.primitives.types.etcd import machine_leases as etcd_leases
+from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
+from quorate.primitives.types.etcd import machine_transactions as etcd_transactions
+from quorate.primitives.types.etcd.wire import EtcdCheck, EtcdTarget
+from quorate.primitives.types.kv import machine as kv_machine
+from quorate.primitives.types.kv import machine_leases as kv_leases
 from tests.mutations.registry import Patch, mutation
 
 

@@ -4,22 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.primitives import (
-    counter_machine,
-    counter_map_machine,
-    entries,
-    multimap_machine,
-    set_machine,
-    sorted_entries,
-    tree_machine,
-    value_machine,
-)
-from quorate.primitives import log_machine as logops
-from quorate.primitives import map_machine as mapops
-from quorate.primitives import queue_machine as queueops
-from quorate.primitives import work_queue_machine as workops
-from quorate.primitives.counter_machine import CounterMachine
-from quorate.primitives.election_machine import ElectionMachine
 from quorate.primitives.errors import Code
 from quorate.primitives.host import applier
 from quorate.primitives.host.context import HostContext
@@ -27,11 +11,24 @@ from quorate.primitives.host.deleting import Deleting
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.host.timers import Timers
 from quorate.primitives.levels import LEVEL
-from quorate.primitives.lock_machine import LockMachine, Locks
-from quorate.primitives.machine import OK, Context, Result, View
-from quorate.primitives.queue_machine import QueueMachine
-from quorate.primitives.records import U64
-from quorate.primitives.work_queue_machine import WorkQueueMachine
+from quorate.primitives.replicated import entries, sorted_entries
+from quorate.primitives.replicated.machine import OK, Context, Result, View
+from quorate.primitives.types.counter import machine as counter_machine
+from quorate.primitives.types.counter.machine import CounterMachine
+from quorate.primitives.types.counter_map import machine as counter_map_machine
+from quorate.primitives.types.election.machine import ElectionMachine
+from quorate.primitives.types.lock.machine import LockMachine, Locks
+from quorate.primitives.types.log import machine as logops
+from quorate.primitives.types.map import machine as mapops
+from quorate.primitives.types.multimap import machine as multimap_machine
+from quorate.primitives.types.queue import machine as queueops
+from quorate.primitives.types.queue.machine import QueueMachine
+from quorate.primitives.types.set import machine as set_machine
+from quorate.primitives.types.tree import machine as tree_machine
+from quorate.primitives.types.value import machine as value_machine
+from quorate.primitives.types.work_queue import machine as workops
+from quorate.primitives.types.work_queue.machine import WorkQueueMachine
+from quorate.primitives.wire.records import U64
 from quorate.shards.jobs.deletions import Deletions
 from tests.mutations.registry import Patch, mutation, swap
 from tests.mutations.suites import MACHINES

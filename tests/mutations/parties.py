@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.primitives import barrier_machine, group_machine, id_generator_machine, latch_machine
 from quorate.primitives.errors import Code
-from quorate.primitives.group_machine import GroupMachine
-from quorate.primitives.id_generator_machine import IdGeneratorMachine
-from quorate.primitives.line import LineEntry
-from quorate.primitives.machine import Context, Result
-from quorate.primitives.records import U64
+from quorate.primitives.replicated.line import LineEntry
+from quorate.primitives.replicated.machine import Context, Result
+from quorate.primitives.types.barrier import machine as barrier_machine
+from quorate.primitives.types.group import machine as group_machine
+from quorate.primitives.types.group.machine import GroupMachine
+from quorate.primitives.types.id_generator import machine as id_generator_machine
+from quorate.primitives.types.id_generator.machine import IdGeneratorMachine
+from quorate.primitives.types.latch import machine as latch_machine
+from quorate.primitives.wire.records import U64
 from tests.mutations.registry import Patch, mutation
 
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from quorate.primitives.machine import OK, Context, Result
-from quorate.primitives.permits import Permits
+from quorate.primitives.replicated.machine import OK, Context, Result
+from quorate.primitives.replicated.permits import Permits
 from tests.mutations.registry import Patch, mutation
 
 

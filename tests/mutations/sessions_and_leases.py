@@ -9,7 +9,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.commands import Commands
 from quorate.primitives.host.deduplication import DeduplicationTable
 from quorate.primitives.host.sessions import Session, SessionTable
-from quorate.primitives.records import Command, Register, encode_answer
+from quorate.primitives.wire.records import Command, Register, encode_answer
 from quorate.raftgroup.types import Index, Term
 from quorate.router.session.leases import LeaseClock
 from quorate.shards.group import applying

@@ -8,7 +8,7 @@ from typing import Any
 from quorate.bench.world.disk import SimBatch
 from quorate.primitives.host.layout import HostTable, host_prefix
 from quorate.primitives.host.tables import BufferedTable
-from quorate.primitives.ids import GROUP_SLOT, GroupId
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.raftgroup.types import Entry, Index, Membership, Term
 from quorate.shards.group.applying import Applying, StateSink
 from quorate.shards.group.group_driver import GroupDriver

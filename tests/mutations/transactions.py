@@ -11,12 +11,12 @@ from quorate.primitives.host.context import HostContext
 from quorate.primitives.host.execution import Execution
 from quorate.primitives.host.instances import Instance
 from quorate.primitives.host.transactions import Transactions
-from quorate.primitives.ids import Revision, SlotId
-from quorate.primitives.machine import Result
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.records import Command, Type
-from quorate.primitives.together import SEPARATOR
-from quorate.primitives.transaction_records import Part, PartKind, decode_parts
+from quorate.primitives.replicated.machine import Result
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.wire.ids import Revision, SlotId
+from quorate.primitives.wire.records import Command, Type
+from quorate.primitives.wire.together import SEPARATOR
+from quorate.primitives.wire.transaction_records import Part, PartKind, decode_parts
 from quorate.router import slots
 from tests.mutations.registry import Patch, mutation, swap
 

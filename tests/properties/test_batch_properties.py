@@ -9,19 +9,19 @@ from typing import Any, Final, NamedTuple
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from quorate.primitives import counter_machine as counter
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter import Counter
 from quorate.primitives.host.layout import TARGET
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.limits import BATCH_COMMANDS_MAX
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.map_machine import Op as MapOp
-from quorate.primitives.queue import Op as QueueOp
-from quorate.primitives.queue import Queue
-from quorate.primitives.records import Command, encode_command
-from quorate.primitives.set_machine import Op as SetOp
-from quorate.primitives.set_machine import SetMachine
+from quorate.primitives.types.counter import machine as counter
+from quorate.primitives.types.counter.handle import Counter
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.types.queue.handle import Op as QueueOp
+from quorate.primitives.types.queue.handle import Queue
+from quorate.primitives.types.set.machine import Op as SetOp
+from quorate.primitives.types.set.machine import SetMachine
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
+from quorate.primitives.wire.records import Command, encode_command
 from tests.helpers.local_group import Group, Session, answers_of, create, slot_of
 
 SLOT: Final = slot_of("", "map")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.primitives.counter_machine import CounterMachine, Op, QueryOp
 from quorate.primitives.errors import Code
-from quorate.primitives.limits import INT_MAX, INT_MIN
+from quorate.primitives.types.counter.machine import CounterMachine, Op, QueryOp
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN
 from tests.helpers.local_group import Group, Session, create
 
 EDGES = st.sampled_from([INT_MAX, INT_MAX - 1, INT_MIN, INT_MIN + 1])

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.primitives.binary import u16_at, u32_at, u64_at
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.records import (
+from quorate.primitives.wire.binary import u16_at, u32_at, u64_at
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.records import (
     BadRecord,
     Command,
     CommandBatch,
@@ -26,8 +26,14 @@ from quorate.primitives.records import (
     encode_query,
 )
 from quorate.raftgroup.types import Entry, Message, MessageKind
-from quorate.router.frames import HEADER_BYTES, AnswerReader, AnswerWriter, decode_requests, encode_requests
 from quorate.router.session.calls import Call, CallKind, QueryEncoder
+from quorate.router.wire.frames import (
+    HEADER_BYTES,
+    AnswerReader,
+    AnswerWriter,
+    decode_requests,
+    encode_requests,
+)
 from quorate.shards.messages import log_record, wire
 
 

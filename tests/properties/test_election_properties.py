@@ -9,9 +9,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from quorate.primitives.election_machine import LENGTH, ElectionMachine, Op, QueryOp
 from quorate.primitives.errors import Code
-from quorate.primitives.pages import decode_page
+from quorate.primitives.types.election.machine import LENGTH, ElectionMachine, Op, QueryOp
+from quorate.primitives.wire.pages import decode_page
 from tests.helpers.local_group import Group, Session, create
 
 TYPE = ElectionMachine.TYPE

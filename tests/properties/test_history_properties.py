@@ -21,8 +21,8 @@ from quorate.primitives.host.history import (
     value_of,
 )
 from quorate.primitives.host.layout import HostTable, host_prefix, table_prefix
-from quorate.primitives.ids import Revision
-from quorate.primitives.records import Marker, encode_marker
+from quorate.primitives.wire.ids import Revision
+from quorate.primitives.wire.records import Marker, encode_marker
 from tests.helpers.local_group import SLOT, small_group
 from tests.helpers.probe import MARKS, Op, Probe
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from quorate.primitives.errors import Code
-from quorate.primitives.lock_machine import LockMachine, Op, QueryOp
+from quorate.primitives.types.lock.machine import LockMachine, Op, QueryOp
 from tests.helpers.local_group import Group, Session, create
 
 TYPE = LockMachine.TYPE

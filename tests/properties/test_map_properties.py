@@ -9,15 +9,15 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
-from quorate.primitives.codec import decode_value, encode_value
-from quorate.primitives.entries import BOUND_BIT, HEADER
 from quorate.primitives.errors import Code
 from quorate.primitives.host.history import AGE_SLACK_MS
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.limits import HISTORY_AGE_MS, INT_MAX, INT_MIN
-from quorate.primitives.map_machine import Flag, MapMachine, Op, QueryOp
-from quorate.primitives.pages import decode_page, decode_series
-from quorate.primitives.records import Answer
+from quorate.primitives.replicated.entries import BOUND_BIT, HEADER
+from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import decode_value, encode_value
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, INT_MAX, INT_MIN
+from quorate.primitives.wire.pages import decode_page, decode_series
+from quorate.primitives.wire.records import Answer
 from tests.helpers.local_group import Group, Session, create
 
 TYPE = MapMachine.TYPE

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from quorate.primitives.errors import Code
-from quorate.primitives.pages import decode_page
-from quorate.primitives.queue_machine import Op, QueryOp, QueueMachine
-from quorate.primitives.records import Answer
+from quorate.primitives.types.queue.machine import Op, QueryOp, QueueMachine
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import Answer
 from tests.helpers.local_group import Group, Session, create
 
 TYPE = QueueMachine.TYPE

@@ -10,12 +10,12 @@ from contextlib import suppress
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.primitives.codec import pack
-from quorate.primitives.counter_machine import Op, QueryOp
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import GroupId, PrimitiveId, Revision
-from quorate.primitives.limits import BATCH_COMMANDS_MAX
-from quorate.primitives.records import (
+from quorate.primitives.types.counter.machine import Op, QueryOp
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, Revision
+from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
+from quorate.primitives.wire.records import (
     Answer,
     Command,
     command_head,
@@ -25,7 +25,11 @@ from quorate.primitives.records import (
     encode_batch_ok,
     encode_command,
 )
-from quorate.router.frames import (
+from quorate.router.ring import rebalance
+from quorate.router.session.calls import Call, CallKind, CallQueue
+from quorate.router.session.pipelines import Pipeline
+from quorate.router.shardmap import ShardMap
+from quorate.router.wire.frames import (
     AnswerReader,
     Splitter,
     decode_answers,
@@ -36,10 +40,6 @@ from quorate.router.frames import (
     encode_frame,
     encode_requests,
 )
-from quorate.router.ring import rebalance
-from quorate.router.session.calls import Call, CallKind, CallQueue
-from quorate.router.session.pipelines import Pipeline
-from quorate.router.shardmap import ShardMap
 from tests.helpers.router_driver import Driver, counter
 from tests.helpers.router_model import ModelCluster
 

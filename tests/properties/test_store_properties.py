@@ -12,7 +12,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.ports.store import Batch, ReplicaIdentity, StateView, StoreDamaged, StoredReplica
 from quorate.shards.store.directory import StoreDirectory

@@ -16,7 +16,7 @@ from quorate.bench.world.faults import KINDS
 from quorate.bench.world.invariants import GroupChecks
 from quorate.bench.world.nemesis import Nemesis, Plan, draw_plan
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import (
     Config,

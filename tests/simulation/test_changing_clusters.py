@@ -10,7 +10,7 @@ from quorate.bench.world.faults import MOVES
 from quorate.bench.world.outcomes import play
 from quorate.bench.world.run import Setting, World
 from quorate.bench.world.target import Fault
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.system.records import admit_record
 from quorate.shards.system.state import NodeState
 from tests.helpers.chance import TIMES

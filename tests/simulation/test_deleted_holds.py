@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.ops.common import administer
-from quorate.primitives.election import Deposed
+from quorate.ops.cli.common import administer
 from quorate.primitives.errors import SessionLost
-from quorate.primitives.handle import Handle
-from quorate.primitives.holding import Held
-from quorate.primitives.limits import ANSWERS_STORED_MAX
+from quorate.primitives.handles.handle import Handle
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.election.handle import Deposed
+from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
 from quorate.router.client import holds
 from quorate.router.client.client import Client
 from quorate.router.session.settings import SessionSettings

@@ -18,8 +18,8 @@ from quorate.bench.world.run import VIOLATIONS, Setting, World, run_seed
 from quorate.bench.world.seedfile import SeedFile
 from quorate.bench.world.setting import WORKLOADS, repeat_command, tolerated
 from quorate.bench.world.target import Fault
-from quorate.ops.app import product_version
-from quorate.primitives.counter import Counter
+from quorate.ops.cli.app import product_version
+from quorate.primitives.types.counter.handle import Counter
 from quorate.router.client.openers import Openers
 from tests.helpers.chance import TIMES
 

@@ -18,7 +18,7 @@ from quorate.bench.world.clock import Heap, Seed, Trace
 from quorate.bench.world.cluster import Cluster
 from quorate.bench.world.tasks import Task
 from quorate.bench.world.wires import Listener
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from tests.mutations.bugs import plant
 
 T = TypeVar("T")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from quorate.primitives.limits import HISTORY_AGE_MS, LOCK_IDLE_MS, LOOK_MS
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, LOCK_IDLE_MS, LOOK_MS
 from tests.helpers.quiet_streams import Story, tell
 
 LOCK_GONE_S = (LOOK_MS + LOCK_IDLE_MS) / 1000 + 2

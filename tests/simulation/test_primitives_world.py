@@ -11,8 +11,8 @@ import pytest
 from quorate.bench.workloads.queue import QueueWorkload
 from quorate.bench.world.run import VIOLATIONS, Setting, run_seed
 from quorate.primitives.host.commands import Commands
-from quorate.primitives.limits import BATCH_COMMANDS_MAX
-from quorate.primitives.records import CommandBatch
+from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
+from quorate.primitives.wire.records import CommandBatch
 from quorate.router.session.core import SessionCore
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant

@@ -11,7 +11,7 @@ from quorate.bench.workloads.histories import HistoryViolation
 from quorate.bench.world.clock import PPM
 from quorate.bench.world.computers import Computers
 from quorate.bench.world.run import VIOLATIONS, Setting, run_seed
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation

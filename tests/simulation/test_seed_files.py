@@ -16,8 +16,8 @@ from quorate.bench.world.run import Setting
 from quorate.bench.world.seedfile import SeedFile, SeedFileError, decode
 from quorate.bench.world.shrinking import shrink
 from quorate.bench.world.target import Fault
-from quorate.ops.app import run
-from quorate.primitives.lock_machine import LockMachine
+from quorate.ops.cli.app import run
+from quorate.primitives.types.lock.machine import LockMachine
 from tests.helpers.devprocess import ROOT
 
 BUGGY = Setting(workloads=("lock",), groups=1, fault_ms=5000, heal_ms=10_000, faults=("client", "weather"))
@@ -218,7 +218,7 @@ def test_each_failed_seed_is_reported_with_the_command_that_repeats_it(
 
 
 IMPATIENT = """
-from quorate.ops import main, progress
+from quorate.ops.cli import main, progress
 
 progress.EVERY_S = 0.5
 main.main()

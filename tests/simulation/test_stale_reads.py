@@ -14,8 +14,8 @@ from quorate.bench.world.cluster import Cluster
 from quorate.bench.world.network import Endpoint, Network
 from quorate.bench.world.run import Setting, run_seed
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.ids import CATALOG_ID, GroupId, NodeId, SlotId
-from quorate.primitives.records import Query, Read, Type
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, NodeId, SlotId
+from quorate.primitives.wire.records import Query, Read, Type
 from quorate.raftgroup.types import Index
 from quorate.shards.group.follower_reads import ROUND_MS
 from quorate.shards.ports.requests import Origin

@@ -19,7 +19,7 @@ from quorate.bench.world.clock import Seed
 from quorate.bench.world.run import VIOLATIONS
 from quorate.bench.world.target import Fault
 from quorate.primitives.errors import InvariantViolation
-from quorate.router.link import SocketLink
+from quorate.router.links.link import SocketLink
 from quorate.router.session.core import SessionCore
 from quorate.router.session.pipelines import Pipeline
 from quorate.shards.node.driver import Driver
@@ -162,7 +162,7 @@ def test_planted_connection_that_is_never_closed_is_noticed(monkeypatch: pytest.
 
 @pytest.mark.long("planted-bugs")
 def test_planted_server_without_keepalives_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("quorate.router.dialing._OPTIONS", ())
+    monkeypatch.setattr("quorate.router.links.dialing._OPTIONS", ())
     with pytest.raises(InvariantViolation, match="no connection of clients is left"):
         run_seed(1, Setting(groups=1, fault_ms=3000), plan=VANISHING)
 

@@ -12,7 +12,7 @@ from quorate.bench.world.run import World
 from quorate.bench.world.setting import Setting
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.commands import Commands
-from quorate.primitives.records import Command, Type
+from quorate.primitives.wire.records import Command, Type
 from tests.helpers.chance import TIMES
 from tests.mutations.bugs import plant
 from tests.simulation.noticing import first_violation

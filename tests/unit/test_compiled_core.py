@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.primitives import machine
+from quorate.primitives.replicated import machine
 from tests.compiled import IS_COMPILED
 
 ROOT = Path(__file__).parents[2]
@@ -25,11 +25,11 @@ def _modules() -> list[str]:
 def test_the_core_is_among_what_is_compiled_and_what_has_tasks_is_not() -> None:
     modules = _modules()
     for path in (
-        "raftgroup/replica.py", "primitives/host/applier.py", "primitives/machine.py",
+        "raftgroup/replica.py", "primitives/host/applier.py", "primitives/replicated/machine.py",
         "router/session/core.py", "shards/engine/engine.py",
     ):
         assert f"quorate/{path}" in modules
-    for path in ("shards/node/driver.py", "router/client/client.py", "primitives/lock.py"):
+    for path in ("shards/node/driver.py", "router/client/client.py", "primitives/types/lock/handle.py"):
         assert f"quorate/{path}" not in modules
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import ast
 import re
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatch
 from functools import cache
@@ -12,6 +13,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import pytest
+
+from quorate._former_paths import MOVED
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 
@@ -32,7 +35,7 @@ ROOMS: Final = (
 )
 """The folders of ``shards``. Each one may import those before it."""
 
-CONFINED: Final = {"cbor2": "primitives/codec.py", "rocksdict": "shards/store/rocks.py"}
+CONFINED: Final = {"cbor2": "primitives/wire/codec.py", "rocksdict": "shards/store/rocks.py"}
 """Libraries that one file alone may import."""
 APART: Final = frozenset({"bench/peers/pipeline.py"})
 """What is measured beside us and shares no code of ours: it may import the same libraries."""
@@ -51,6 +54,12 @@ PURE: Final[dict[str, frozenset[str]]] = {
 }
 """Files that do no input or output, and what they may therefore not import. ``random`` may be named where
 only type checkers see it: sources of randomness are injected."""
+
+CLIENT_SIDE: Final = ("primitives/handles/*", "primitives/types/*/handle*.py")
+REPLICATED: Final = ("primitives/replicated/*", "primitives/host/*", "primitives/types/*/machine*.py")
+SHARED: Final = ("primitives/wire/*", "primitives/types/*/wire.py", "primitives/types*/__init__.py")
+"""The three sides of ``primitives``."""
+LOOSE_FILES_MAX: Final = 25
 
 
 class Import(NamedTuple):
@@ -159,6 +168,26 @@ def file_of(module: str, tree: Mapping[str, str]) -> str | None:
     return next((path for path in (f"{stem}.py", f"{stem}/__init__.py") if path in tree), None)
 
 
+def is_among(path: str, patterns: tuple[str, ...]) -> bool:
+    return any(fnmatch(path, pattern) for pattern in patterns)
+
+
+def crossings(tree: Mapping[str, str]) -> list[str]:
+    """Imports that bring client code into a replica, or either side into what both share; and files of a type
+    whose names do not say where they run."""
+    wrong = {
+        f"{path}: name it handle*.py, machine*.py or wire.py" for path in tree
+        if path.startswith("primitives/types/") and not is_among(path, CLIENT_SIDE + REPLICATED + SHARED)
+    }
+    for found in imports(tree):
+        for side, forbidden in ((REPLICATED, CLIENT_SIDE), (SHARED, CLIENT_SIDE + REPLICATED)):
+            if not is_among(found.path, side):
+                continue
+            if found.top == "anyio" or is_among(file_of(found.module, tree) or "", forbidden):
+                wrong.add(f"{found.path}:{found.line}: imports {found.module}")
+    return sorted(wrong)
+
+
 def circle(tree: Mapping[str, str]) -> list[str] | None:
     """Some circle of files that import one another, its first file repeated at the end; or None."""
     edges: dict[str, set[str]] = {path: set() for path in tree}
@@ -205,6 +234,43 @@ def test_the_rooms_of_a_node_are_listed_in_their_order(project: dict[str, str]) 
     assert re.findall(r"^- ``(\w+)/``", project["shards/__init__.py"], re.MULTILINE) == list(ROOMS)
 
 
+def test_replicated_code_imports_neither_handles_nor_anyio(project: dict[str, str]) -> None:
+    assert crossings(project) == []
+
+
+@pytest.mark.parametrize(
+    ("path", "source"),
+    [
+        ("primitives/types/a/machine.py", "import anyio"),
+        ("primitives/types/a/machine_rows.py", "from . import handle"),
+        ("primitives/host/a.py", "from quorate.primitives.handles.many import Walk"),
+        ("primitives/wire/a.py", "import quorate.primitives.replicated.line"),
+        ("primitives/types/a/rows.py", ""),
+    ],
+)
+def test_a_crossing_between_the_sides_is_found(path: str, source: str) -> None:
+    others = ("primitives/types/a/handle.py", "primitives/handles/many.py", "primitives/replicated/line.py")
+    assert len(crossings({**dict.fromkeys(others, ""), path: source})) == 1
+
+
+def test_sources_use_no_former_path(project: dict[str, str]) -> None:
+    assert [found for found in imports(project) if found.module.removeprefix("quorate.") in MOVED] == []
+
+
+def test_levels_have_their_numbers_in_one_table(project: dict[str, str]) -> None:
+    bare = re.compile(r"^_?LEVEL_OF_\w+: Final|(\b|_)level ?([<>=]=?|: int =) ?[1-9]", re.MULTILINE)
+    assert [path for path, source in project.items() if bare.search(source)] == ["primitives/levels.py"]
+
+
+def test_no_folder_has_too_many_loose_files() -> None:
+    files = Counter(
+        path.parent for folder in (*BELOW, "docs", "examples") if folder != "bench"
+        for path in (ROOT / folder).rglob("*")
+        if path.is_file() and path.name != "__init__.py" and "__pycache__" not in path.parts
+    )
+    assert {folder: count for folder, count in files.items() if count > LOOSE_FILES_MAX} == {}
+
+
 def test_confined_libraries_stay_in_their_file(project: dict[str, str]) -> None:
     assert strays(project) == []
 
@@ -222,7 +288,7 @@ def test_files_import_one_another_in_no_circle(project: dict[str, str]) -> None:
     [
         ("router/a.py", "import quorate.shards.node.node"),
         ("router/a.py", "from quorate.raftgroup import types"),
-        ("raftgroup/a.py", "def f():\n    from quorate.primitives.ids import NodeId"),
+        ("raftgroup/a.py", "def f():\n    from quorate.primitives.wire.ids import NodeId"),
         ("primitives/a.py", "if TYPE_CHECKING:\n    import quorate.router.slots"),
         ("ops/a.py", "from quorate import connect"),
         ("shards/a.py", "from router.slots import slot_of_name"),
@@ -236,7 +302,7 @@ def test_an_arrow_up_or_sideways_is_found(path: str, source: str) -> None:
 @pytest.mark.parametrize(
     ("path", "source"),
     [
-        ("ops/a.py", "import quorate.primitives.ids"),
+        ("ops/a.py", "import quorate.primitives.wire.ids"),
         ("shards/a.py", "from quorate.router.slots import slot_of_name"),
         ("raftgroup/a.py", "from .types import Term"),
         ("examples/a.py", "import quorate"),
@@ -255,8 +321,8 @@ def test_a_wrong_door_and_a_loose_file_are_found() -> None:
 
 
 def test_a_stray_library_is_found() -> None:
-    assert strays({"primitives/values.py": "import cbor2", "primitives/codec.py": "import cbor2"}) == [
-        "primitives/values.py:1: cbor2 belongs to primitives/codec.py"
+    assert strays({"primitives/values.py": "import cbor2", "primitives/wire/codec.py": "import cbor2"}) == [
+        "primitives/values.py:1: cbor2 belongs to primitives/wire/codec.py"
     ]
     assert len(strays({"shards/node/node.py": "def f():\n    from rocksdict import Rdict"})) == 1
 

@@ -6,17 +6,7 @@ from typing import Final
 
 from quorate.bench.checker.calls import Call
 from quorate.bench.checker.kind import Kind, Shape
-from quorate.bench.checker.moves import (
-    Effect,
-    Model,
-    State,
-    looks,
-    number,
-    revised,
-    revision,
-    truth,
-    wanting,
-)
+from quorate.bench.checker.moves import Effect, Model, State, looks, number, revised, revision, truth, wanting
 
 
 class CounterModel(Model):

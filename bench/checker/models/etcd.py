@@ -13,7 +13,7 @@ from quorate.bench.checker.calls import Call
 from quorate.bench.checker.cells import CellModel, entry, replace
 from quorate.bench.checker.kind import Kind, Shape
 from quorate.bench.checker.moves import Effect
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.types.etcd.wire import (
     EtcdCheck,
     EtcdDelete,
     EtcdDeleted,

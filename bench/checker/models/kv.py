@@ -22,9 +22,9 @@ from quorate.bench.checker.moves import (
     revision,
     truth,
 )
-from quorate.primitives.codec import encode_key
-from quorate.primitives.kv import AnyStep, Check, Get, Put, Remove
-from quorate.primitives.ranges import Bounds
+from quorate.primitives.handles.ranges import Bounds
+from quorate.primitives.types.kv.handle import AnyStep, Check, Get, Put, Remove
+from quorate.primitives.wire.codec import encode_key
 
 NUMBERS: Final = ("revision", "created", "changes")
 """What a check may compare with a number."""

@@ -33,8 +33,8 @@ from quorate.ops.integrations.celery.timetable import (
 )
 from quorate.ops.integrations.mirror import Mirror
 from quorate.primitives.errors import Compacted, Deleted, QuorateError, Retry
-from quorate.primitives.kv_steps import Check, Put, Remove
-from quorate.router.blocking.handles import Grant
+from quorate.primitives.types.kv.handle_steps import Check, Put, Remove
+from quorate.router.blocking.handles_generated import Grant
 
 logger: Final = get_logger("celery.beat.quorate")
 

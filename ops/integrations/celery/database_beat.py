@@ -12,7 +12,7 @@ from django_celery_beat import schedulers
 
 from quorate.ops.integrations.celery.timetable import Timetable
 from quorate.ops.integrations.outages import TRANSIENT
-from quorate.router.blocking.handles import Grant
+from quorate.router.blocking.handles_generated import Grant
 
 TICK_S: Final = 1.0
 CALL_TIMEOUT_S: Final = 5.0

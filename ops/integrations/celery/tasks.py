@@ -13,8 +13,8 @@ from quorate.ops.integrations.celery.broker.topology import Topology
 from quorate.ops.integrations.celery.transport import Transport
 from quorate.ops.integrations.clients import shared_client
 from quorate.ops.integrations.outages import outage_of
-from quorate.primitives import steps
-from quorate.primitives.together import split_name
+from quorate.primitives.handles import steps
+from quorate.primitives.wire.together import split_name
 
 
 @dataclass(frozen=True)

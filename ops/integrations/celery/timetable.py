@@ -22,7 +22,7 @@ from celery import schedules
 
 from quorate.ops.integrations.clients import is_cluster_url, shared_client
 from quorate.ops.integrations.settings import check_options, check_seconds
-from quorate.router.blocking.handles import Client
+from quorate.router.blocking.handles_generated import Client
 
 SENDER: Final = "sender"
 LAST: Final = "last/"

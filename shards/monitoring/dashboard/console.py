@@ -12,7 +12,7 @@ from typing import Final
 import trio
 
 from quorate.router.client.client import Client, attach
-from quorate.router.link import ByteLink
+from quorate.router.links.link import ByteLink
 from quorate.shards.access.audit import Caller
 from quorate.shards.monitoring.dashboard.overview import Overview, Sections, changes, whole
 from quorate.shards.monitoring.dashboard.session_ids import SessionIds

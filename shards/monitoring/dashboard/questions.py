@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import trio
 
-from quorate.primitives.ids import SLOTS
 from quorate.primitives.registry import names
+from quorate.primitives.wire.ids import SLOTS
 from quorate.router.client.client import Client
 from quorate.shards.monitoring.dashboard.session_ids import DIGITS, SessionIds
 from quorate.shards.monitoring.leader_moves import move_leadership

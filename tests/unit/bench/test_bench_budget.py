@@ -26,9 +26,9 @@ def stack(*frames: str, thread: str = "MainThread") -> str:
 @pytest.mark.parametrize(
     ("frame", "of_node", "of_client"),
     [
-        ("put (quorate/primitives/map.py:7)", "apply", "calls"),
+        ("put (quorate/primitives/types/map/handle.py:7)", "apply", "calls"),
         (
-            "decode (/lib/site-packages/quorate/primitives/codec.py:7)",
+            "decode (/lib/site-packages/quorate/primitives/wire/codec.py:7)",
             "decode and encode",
             "decode and encode",
         ),

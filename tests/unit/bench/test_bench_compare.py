@@ -13,7 +13,7 @@ import pytest
 from quorate.bench.runs.compare import Verdict, compare_runs, compare_subjects, judge
 from quorate.bench.runs.medians import FAILED, P50, SERVER_CPU, SYNCS, THROUGHPUT, Medians, Spread, group
 from quorate.bench.runs.results import Load, Measurement, Run, Shape, SubjectInfo, read, write
-from quorate.ops import app
+from quorate.ops.cli import app
 from tests.helpers.bench_runs import MACHINE, measurement, run
 
 pytestmark = pytest.mark.long("laboratory")

@@ -18,7 +18,7 @@ from quorate.bench.runs.panels import distribution, nines, sweeps
 from quorate.bench.runs.plots import Axis, Bar, Point, Series, bars, curves
 from quorate.bench.runs.results import Run, Shape, write
 from quorate.bench.runs.targets import reached
-from quorate.ops import app
+from quorate.ops.cli import app
 from tests.helpers.bench_runs import MACHINE, WRITES, latencies, measurement, run, svg
 
 pytestmark = pytest.mark.long("laboratory")

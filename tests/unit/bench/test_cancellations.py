@@ -19,7 +19,7 @@ from quorate.bench.cancellations import __main__ as cancellations
 from quorate.bench.cancellations.__main__ import Cancellations, Tally
 from quorate.bench.workloads.histories import HistoryViolation
 from quorate.primitives.host.requests import OPERATIONS
-from quorate.primitives.records import Kind, Type, decode_command
+from quorate.primitives.wire.records import Kind, Type, decode_command
 from quorate.router.client.openers import Openers
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort

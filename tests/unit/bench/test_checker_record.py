@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from quorate.bench.checker.record import History, HistoryFormatError, Recorder, parse
-from quorate.primitives.map import Entry
+from quorate.primitives.types.map.handle import Entry
 
 HEAD = '{"format": "quorate-history", "version": 1}'
 

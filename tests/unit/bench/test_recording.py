@@ -10,8 +10,8 @@ import pytest
 
 from quorate.bench.checker.record import Recorder
 from quorate.bench.workloads.recording import RecordingClient
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.holding import Held
 
 
 class Lock:

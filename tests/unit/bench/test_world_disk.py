@@ -10,7 +10,7 @@ from quorate.bench.world.clock import Heap
 from quorate.bench.world.disk import Disk, SimStore, SimSyncer
 from quorate.bench.world.image import Rows
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.ports.store import Batch, ReplicaIdentity, StoredReplica
 

@@ -11,7 +11,7 @@ from quorate.bench.world.image import Log
 from quorate.bench.world.invariants import GroupChecks, SessionChecks, quorums_overlap
 from quorate.bench.world.nodes import Ledgers
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import (
     Entry,
     EntryKind,

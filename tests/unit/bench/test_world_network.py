@@ -7,7 +7,7 @@ from random import Random
 
 from quorate.bench.world.clock import Heap, Trace
 from quorate.bench.world.network import Network, Weather
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 
 ONE, TWO = NodeId(1), NodeId(2)
 

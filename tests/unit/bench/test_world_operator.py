@@ -6,7 +6,7 @@ from random import Random
 
 from quorate.bench.world.clock import Heap
 from quorate.bench.world.operator import Operator
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.system.levels import Levels
 from quorate.shards.system.records import admit_record, member_record, place_record

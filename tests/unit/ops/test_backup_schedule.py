@@ -15,10 +15,10 @@ from quorate.ops.backups import restoring
 from quorate.ops.backups.plan import Plan, parse_plan
 from quorate.ops.backups.retention import backups_in
 from quorate.ops.backups.schedule import RETRY_S, Schedule, is_due
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SYSTEM_GROUP, NodeId
-from quorate.primitives.records import Internal, decode_record
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.wire.records import Internal, decode_record
 from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.system.state import Setting
 from quorate.testing import Node

@@ -22,8 +22,8 @@ from quorate.ops.backups.archive import (
     chunk_path,
 )
 from quorate.ops.backups.retention import backups_in, remove_old
-from quorate.ops.exits import Failure
-from quorate.primitives.ids import SLOTS
+from quorate.ops.cli.exits import Failure
+from quorate.primitives.wire.ids import SLOTS
 from quorate.shards.offline.restoring import Wishes
 from quorate.shards.snapshots.backups import StateHead, encode_state_end, encode_state_head
 from quorate.shards.snapshots.wire import SNAPSHOT_VERSION, encode_row

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.ops.app import Program, build
-from quorate.ops.completing import Offer, offer, quoted, read_line
+from quorate.ops.cli.app import Program, build
+from quorate.ops.cli.completing import Offer, offer, quoted, read_line
 
 
 @pytest.fixture(scope="module")

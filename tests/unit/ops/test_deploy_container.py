@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops.app import build
+from quorate.ops.cli.app import build
+from quorate.ops.cli.program import Command
 from quorate.ops.nodes.config import Options, Settings, merge, settings
 from quorate.ops.nodes.config_file import read_file
-from quorate.ops.program import Command
 from tests.helpers.fake_kubernetes import refusing
 
 FOLDER = Path(__file__).parents[3] / "ops" / "deploy" / "container"

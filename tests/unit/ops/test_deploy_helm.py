@@ -16,11 +16,11 @@ import msgspec
 import pytest
 import yaml
 
-from quorate.ops.app import build
+from quorate.ops.cli.app import build
+from quorate.ops.cli.program import Command
 from quorate.ops.kubernetes.objects import VERSION, ClusterObjects
 from quorate.ops.nodes.config import Options, settings
 from quorate.ops.nodes.config_file import read_file
-from quorate.ops.program import Command
 
 pytestmark = pytest.mark.long("kubernetes")
 CHARTS = Path(__file__).parents[3] / "ops" / "deploy" / "helm"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops import app
+from quorate.ops.cli import app
 from tests.helpers.devprocess import environment, free_port
 from tests.helpers.waiting import GUARD_S
 
@@ -20,7 +20,7 @@ FOLDER = Path(__file__).parents[3] / "ops" / "deploy" / "systemd"
 ANALYZE = shutil.which("systemd-analyze")
 CONFINED = """
 import ctypes, socket, struct, sys
-from quorate.ops import main
+from quorate.ops.cli import main
 from quorate.ops.nodes.own_address import own_address
 
 number, *families = map(int, sys.argv.pop(1).split())
@@ -66,7 +66,7 @@ def test_systemd_accepts_every_line_of_the_unit(unit: Path) -> None:
 
 def test_the_node_may_write_where_the_guides_put_backups_and_the_audit_log() -> None:
     docs = FOLDER.parents[2] / "docs"
-    guide = "".join((docs / page).read_text() for page in ("operations.md", "access.md"))
+    guide = "".join((docs / page).read_text() for page in ("operations.md", "security/access.md"))
     lines = (FOLDER / "quorate.service").read_text().splitlines()
     (backups,), (audit,) = (set(re.findall(rf'{name} = "([^ "]+)', guide)) for name in ("backup", "audit"))
     assert f"ReadWritePaths=-{backups}" in lines

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops.app import build, run
-from quorate.ops.exits import Failure
+from quorate.ops.cli.app import build, run
+from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.program import App, Command
 from quorate.ops.nodes.config import Options, settings
-from quorate.ops.program import App, Command
-from quorate.primitives.ranges import Bounds
+from quorate.primitives.handles.ranges import Bounds
 from quorate.router.addresses import parse_url
-from quorate.router.certificates import CertificateError, Tls, with_environment
+from quorate.router.tls.certificates import CertificateError, Tls, with_environment
 
 NARROWING = (
     "--prefix", "--type", "--name", "--url", "--context", "--token-file", "--tls-ca", "--tls-cert",

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from quorate.ops import app
-from quorate.ops.exits import Failure, UsageError
+from quorate.ops.cli import app
+from quorate.ops.cli.exits import Failure, UsageError
 from quorate.ops.nodes.hosts import host_of
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node, revoke
 

@@ -25,8 +25,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
-from quorate.ops.commands import kubernetes
-from quorate.ops.exits import Failure, UsageError
+from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.commands.cluster import kubernetes
 from quorate.ops.kubernetes import leading, leaving
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.leading import Lease
@@ -550,7 +550,7 @@ async def test_a_pod_is_healthy_while_it_restores_a_backup(
     await listeners[0].aclose()
 
 
-_AS_FIRST = "import os; os.getpid = lambda: 1; from quorate.ops.main import main; main()"
+_AS_FIRST = "import os; os.getpid = lambda: 1; from quorate.ops.cli.main import main; main()"
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 
-import quorate.ops.common
-from quorate.ops import app
-from quorate.ops.common import Common
+import quorate.ops.cli.common
+from quorate.ops.cli import app
+from quorate.ops.cli.common import Common
 from quorate.router.client.openers import Openers
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
@@ -26,7 +26,7 @@ def run(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> 
     async def within(common: Common, *, changes: bool) -> AsyncIterator[Openers]:
         yield client
 
-    monkeypatch.setattr(quorate.ops.common, "within_limit", within)
+    monkeypatch.setattr(quorate.ops.cli.common, "within_limit", within)
 
     def call(command: str, *tokens: str) -> tuple[int, str, str]:
         code = app.run(["kv", command, "settings", *tokens])

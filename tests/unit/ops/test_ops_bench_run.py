@@ -15,8 +15,8 @@ from quorate.bench.runs.registry import SUBJECTS
 from quorate.bench.runs.results import Load, MachineInfo, Measurement, Shape, read
 from quorate.bench.runs.runner import Runner
 from quorate.bench.runs.workloads import WORKLOADS
-from quorate.ops import app
-from quorate.ops.commands import bench_run
+from quorate.ops.cli import app
+from quorate.ops.commands.tools import bench_run
 
 Ran = Callable[..., tuple[int, str, str]]
 LOAD = Load(operations=100, seconds=1.0, p50_ms=1.0, p90_ms=2.0, p99_ms=3.0, longest_ms=4.0)

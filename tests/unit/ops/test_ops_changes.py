@@ -13,17 +13,17 @@ from typing import Any, cast
 import pytest
 import trio
 
-import quorate.ops.commands.changes
-import quorate.ops.common
-from quorate.ops.commands import group, member
-from quorate.ops.common import ELECTION_S, Common, administer, after_elections
-from quorate.ops.exits import CONDITION, FAILED, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure
+import quorate.ops.cli.common
+import quorate.ops.commands.cluster.changes
+from quorate.ops.cli.common import ELECTION_S, Common, administer, after_elections
+from quorate.ops.cli.exits import CONDITION, FAILED, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure
+from quorate.ops.commands.cluster import group, member
 from quorate.ops.nodes.config import Address, parse_address
 from quorate.primitives.errors import Code, OutcomeUnknown, ProtocolError, Unavailable
 from quorate.router.client.client import Client
-from quorate.router.frames import HEADER_BYTES, decode_control
 from quorate.router.session.node_requests import REFUSED_MAX, NodeRequests
 from quorate.router.session.settings import SessionSettings
+from quorate.router.wire.frames import HEADER_BYTES, decode_control
 
 ELECTION = Unavailable("this node cannot reach a leader of the group")
 
@@ -67,8 +67,8 @@ def enter(
         async def connect(common: Common, **options: Any) -> AsyncIterator[Cluster]:
             yield cluster
 
-        monkeypatch.setattr(quorate.ops.common, "within_limit", connect)
-        monkeypatch.setattr(quorate.ops.commands.changes, "waiting", connect)
+        monkeypatch.setattr(quorate.ops.cli.common, "within_limit", connect)
+        monkeypatch.setattr(quorate.ops.commands.cluster.changes, "waiting", connect)
 
     return use
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops import app
+from quorate.ops.cli import app
 from tests.helpers.checker_story import UNKNOWN, Story
 
 HEAD = '{"format": "quorate-history", "version": 1}'

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.app import run
+from quorate.ops.cli.app import run
 from quorate.ops.nodes import fitness
 from quorate.ops.nodes.fitness import Computer, judge
 from quorate.shards.store.directory import StoreDirectory

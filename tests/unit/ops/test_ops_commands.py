@@ -9,15 +9,15 @@ from typing import Annotated, Any
 
 import pytest
 
-import quorate.ops.common
-from quorate.ops import app
-from quorate.ops.app import build
-from quorate.ops.arguments import ABSENT, CONDITIONS, Flag, KeyArgument, ValueArgument
-from quorate.ops.commands.typed import Commands
-from quorate.ops.common import Common
-from quorate.ops.output import Answer, Rows
-from quorate.ops.program import Parameter
-from quorate.primitives.handle import LINEARIZABLE, SEQUENTIAL, Handle, Stale
+import quorate.ops.cli.common
+from quorate.ops.cli import app
+from quorate.ops.cli.app import build
+from quorate.ops.cli.arguments import ABSENT, CONDITIONS, Flag, KeyArgument, ValueArgument
+from quorate.ops.cli.common import Common
+from quorate.ops.cli.output import Answer, Rows
+from quorate.ops.cli.program import Parameter
+from quorate.ops.commands.data.typed import Commands
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, Handle, Stale
 
 Rule = Parameter(group=CONDITIONS)
 
@@ -48,7 +48,7 @@ def client(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
     async def within(common: Common, *, changes: bool) -> AsyncIterator[FakeClient]:
         yield client
 
-    monkeypatch.setattr(quorate.ops.common, "within_limit", within)
+    monkeypatch.setattr(quorate.ops.cli.common, "within_limit", within)
     return client
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops.commands.start import serve
-from quorate.ops.exits import FAILED, Failure
+from quorate.ops.cli.exits import FAILED, Failure
+from quorate.ops.commands.cluster.start import serve
 from quorate.ops.nodes import config as node_config
 from quorate.ops.nodes import serve as serving
 from quorate.ops.nodes.config import Address, Options, merge, parse_address, settings

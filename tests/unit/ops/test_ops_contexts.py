@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops.app import run
-from quorate.ops.common import URL_DEFAULT, Common
-from quorate.ops.contexts import contexts_file, read_contexts
-from quorate.ops.exits import Failure, UsageError
+from quorate.ops.cli.app import run
+from quorate.ops.cli.common import URL_DEFAULT, Common
+from quorate.ops.cli.contexts import contexts_file, read_contexts
+from quorate.ops.cli.exits import Failure, UsageError
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.ops.exits import Failure
+from quorate.ops.cli.exits import Failure
 from quorate.ops.nodes.dev import DevOptions, check_ports, layout, typed_program
 
 

@@ -14,11 +14,11 @@ import trio
 from rich.console import Console
 from trio.testing import MockClock
 
-from quorate.ops.commands.following import follow
-from quorate.ops.commands.top import _PAGES
-from quorate.ops.commands.top_page import fitted
-from quorate.ops.common import Common
-from quorate.ops.output import Format, Live, Row
+from quorate.ops.cli.common import Common
+from quorate.ops.cli.output import Format, Live, Row
+from quorate.ops.commands.cluster.top import _PAGES
+from quorate.ops.commands.cluster.top_page import fitted
+from quorate.ops.commands.data.following import follow
 from quorate.shards.monitoring.rates import frame
 from tests.helpers.waiting import GUARD_S
 

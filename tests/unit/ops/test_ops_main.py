@@ -11,9 +11,9 @@ import sys
 import pytest
 import trio
 
-from quorate.ops import app
-from quorate.ops.app import move_global_options
-from quorate.ops.exits import Failure, UsageError, explain, leaf
+from quorate.ops.cli import app
+from quorate.ops.cli.app import move_global_options
+from quorate.ops.cli.exits import Failure, UsageError, explain, leaf
 from quorate.primitives.errors import (
     InvariantViolation,
     OutcomeUnknown,
@@ -178,8 +178,8 @@ def test_version_tells_whether_the_core_is_compiled(capsys: pytest.CaptureFixtur
 def test_a_short_command_loads_only_what_a_client_needs() -> None:
     others = "rocksdict quorate.shards quorate.bench rich structlog msgspec difflib importlib.metadata"
     source = (
-        "import sys; before = set(sys.modules); import quorate.ops.app; "
-        "quorate.ops.app.run(['map', 'get', 'm', 'k', '--url', 'quorate://127.0.0.1:1']); "
+        "import sys; before = set(sys.modules); import quorate.ops.cli.app; "
+        "quorate.ops.cli.app.run(['map', 'get', 'm', 'k', '--url', 'quorate://127.0.0.1:1']); "
         f"print(*({set(others.split())} & set(sys.modules)) - before)"
     )
     done = subprocess.run(
@@ -189,7 +189,7 @@ def test_a_short_command_loads_only_what_a_client_needs() -> None:
 
 
 async def test_an_interrupt_while_the_program_loads_shows_no_traceback() -> None:
-    source = "import sys, ops.main as main; sys.argv[1:] = ['--help']; print('in', flush=True); main.main()"
+    source = "import sys, ops.cli.main as m; sys.argv[1:] = ['--help']; print('in', flush=True); m.main()"
     for delay_s in (0.02, 0.05, 0.1, 0.2):
         process = await trio.lowlevel.open_process(
             [sys.executable, "-c", source], stdout=subprocess.PIPE, stderr=subprocess.PIPE

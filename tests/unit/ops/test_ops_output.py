@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.app import escape_unencodable
-from quorate.ops.output import (
+from quorate.ops.cli.app import escape_unencodable
+from quorate.ops.cli.output import (
     PAGE_ROWS,
     Format,
     Rows,
@@ -20,9 +20,9 @@ from quorate.ops.output import (
     write_rows,
     write_stream,
 )
-from quorate.ops.tables import TextTable
-from quorate.ops.values import show
-from quorate.primitives.unreadable import Unreadable
+from quorate.ops.cli.tables import TextTable
+from quorate.ops.cli.values import show
+from quorate.primitives.wire.unreadable import Unreadable
 
 ROWS = [{"key": "a", "value": [1]}, {"key": "b\x1b[31m", "value": "x" * 200}]
 FORMATS: list[Format] = ["table", "json", "jsonl", "simple"]

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.ops.app import Program, build, move_global_options
-from quorate.ops.helptext import help_of
-from quorate.ops.program import App, Command, Verbatim
+from quorate.ops.cli.app import Program, build, move_global_options
+from quorate.ops.cli.helptext import help_of
+from quorate.ops.cli.program import App, Command, Verbatim
 
 
 @pytest.fixture(scope="module")

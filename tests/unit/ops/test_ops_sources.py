@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.exits import UsageError
-from quorate.ops.program import Verbatim
-from quorate.ops.sources import READ_MAX
-from quorate.ops.values import parse_element, parse_value, show, to_json
+from quorate.ops.cli.exits import UsageError
+from quorate.ops.cli.program import Verbatim
+from quorate.ops.cli.sources import READ_MAX
+from quorate.ops.cli.values import parse_element, parse_value, show, to_json
 
 
 @pytest.fixture(autouse=True)

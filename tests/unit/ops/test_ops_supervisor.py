@@ -13,8 +13,8 @@ import pytest
 import trio
 import trio.testing
 
+from quorate.ops.cli.signals import describe_exit
 from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, Started, stop, supervise
-from quorate.ops.signals import describe_exit
 from tests.helpers.waiting import GUARD_S
 
 SERVES = "import sys, time; print('starting'); print('ready: here', flush=True); sys.stdin.read()"

@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.ops.exits import USAGE, UsageError
-from quorate.ops.values import (
+from quorate.ops.cli.exits import USAGE, UsageError
+from quorate.ops.cli.values import (
     jsonable,
     parse_key,
     parse_read,
@@ -23,7 +23,7 @@ from quorate.ops.values import (
     show_seconds,
     to_json,
 )
-from quorate.primitives.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, Stale
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, ReadLevel, Stale
 
 CARRIED = st.recursive(
     st.none() | st.booleans() | st.integers(-(2**63), 2**63 - 1) | st.text(st.characters(codec="utf-8"))

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.ops.step_words import split_step
+from quorate.ops.cli.step_words import split_step
 
 TEXTS = st.text(" \t\n\\'\"a#=,:$é[]{}", max_size=6)
 VALUES = st.recursive(

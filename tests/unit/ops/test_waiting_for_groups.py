@@ -11,9 +11,9 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.ops.commands import status
-from quorate.ops.common import Common
-from quorate.ops.exits import FAILED, UNAVAILABLE, Failure
+from quorate.ops.cli.common import Common
+from quorate.ops.cli.exits import FAILED, UNAVAILABLE, Failure
+from quorate.ops.commands.cluster import status
 from quorate.primitives.errors import Unavailable
 from quorate.router.client.client import Client
 from quorate.shards.monitoring.leader_moves import ATTEMPTS_MAX, move_leadership

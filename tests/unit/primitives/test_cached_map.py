@@ -9,9 +9,9 @@ import trio
 import trio.testing
 
 from quorate.primitives.errors import Compacted, Deleted, QuorateError, Unavailable, WatchOverflow
-from quorate.primitives.map import Map
-from quorate.primitives.watch import Event
-from quorate.primitives.watching import Watch
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.map.handle import Map
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

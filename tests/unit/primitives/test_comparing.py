@@ -7,15 +7,16 @@ from typing import Any, Final
 import pytest
 
 import quorate
-from quorate.primitives.codec import encode_value, read_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.comparing import CHECK_MS, REMIND_MS, differences
-from quorate.primitives.ids import CATALOG_ID, GroupId
-from quorate.primitives.machine_loading import register
-from quorate.primitives.own_machine import MachineMachine, Op, QueryOp
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
+from quorate.primitives.types.machine.machine_loading import register
+from quorate.primitives.wire.codec import encode_value, read_value
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId
+from quorate.primitives.wire.records import (
     FIXED_REVISIONS,
     Answer,
     Compare,
@@ -25,7 +26,6 @@ from quorate.primitives.records import (
     encode_entry,
     encode_fire,
 )
-from quorate.primitives.registry import machines
 from tests.helpers.local_group import FIRES_AN_ENTRY, Group, MemoryRows, Session, create
 
 NODES: Final = ("n1", "n2", "n3")

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.counter_map import CounterMap
-from quorate.primitives.counter_map_machine import MANY_MAX, CounterMapMachine, Op, QueryOp
 from quorate.primitives.errors import Code, OverflowRefused, TooLarge
-from quorate.primitives.limits import INT_MAX, INT_MIN
+from quorate.primitives.types.counter_map.handle import CounterMap
+from quorate.primitives.types.counter_map.machine import MANY_MAX, CounterMapMachine, Op, QueryOp
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN
 from tests.helpers.local_group import Group, OnePrimitive, Session, create
 from tests.helpers.local_port import LocalPort
 

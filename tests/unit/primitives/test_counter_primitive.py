@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.primitives.counter import Counter
-from quorate.primitives.counter_machine import CounterMachine, Op, QueryOp
 from quorate.primitives.errors import Code, OverflowRefused
-from quorate.primitives.limits import INT_MAX, INT_MIN
+from quorate.primitives.types.counter.handle import Counter
+from quorate.primitives.types.counter.machine import CounterMachine, Op, QueryOp
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN
 from tests.helpers.local_group import Group, Session, create
 from tests.helpers.local_port import LocalPort
 

@@ -8,8 +8,8 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from quorate.primitives.election import Deposed, Election, Term
 from quorate.primitives.errors import SessionLost, TooLarge, Unavailable
+from quorate.primitives.types.election.handle import Deposed, Election, Term
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

@@ -6,9 +6,10 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives import election_machine as candidates
-from quorate.primitives.codec import encode_value
-from quorate.primitives.election_machine import (
+from quorate.primitives.errors import Code
+from quorate.primitives.replicated.line import SLICE_WAITERS
+from quorate.primitives.types.election import machine as candidates
+from quorate.primitives.types.election.machine import (
     DATA_BYTES_MAX,
     LED,
     LENGTH,
@@ -17,9 +18,8 @@ from quorate.primitives.election_machine import (
     Op,
     QueryOp,
 )
-from quorate.primitives.errors import Code
-from quorate.primitives.line import SLICE_WAITERS
-from quorate.primitives.pages import decode_page
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.pages import decode_page
 from tests.helpers.local_group import OnePrimitive, Session
 
 TYPE = ElectionMachine.TYPE

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.etcd_alarms import ALARMS_MAX, CORRUPT, NO_SPACE, decode_alarms
-from quorate.primitives.etcd_machine import Op, QueryOp
-from quorate.primitives.etcd_steps import EtcdDelete, EtcdPut, Refused
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.machine_alarms import ALARMS_MAX, CORRUPT, NO_SPACE, decode_alarms
+from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut, Refused
 from tests.unit.primitives.test_etcd_machine import KeySpace
 
 

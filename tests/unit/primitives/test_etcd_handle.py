@@ -6,7 +6,9 @@ import pytest
 import trio
 
 from quorate.primitives.errors import CommandRefused, Compacted, TooLarge
-from quorate.primitives.etcd import (
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.etcd.handle import (
     Etcd,
     EtcdCheck,
     EtcdDelete,
@@ -20,12 +22,10 @@ from quorate.primitives.etcd import (
     EtcdRelation,
     EtcdTarget,
 )
-from quorate.primitives.etcd_revisions import SKIPPED
-from quorate.primitives.etcd_steps import KEY_BYTES_MAX as LONGEST
-from quorate.primitives.etcd_steps import Refusal
-from quorate.primitives.limits import KEY_BYTES_MAX, REQUEST_BYTES_MAX
-from quorate.primitives.watch import Event
-from quorate.primitives.watching import Watch
+from quorate.primitives.types.etcd.machine_revisions import SKIPPED
+from quorate.primitives.types.etcd.wire import KEY_BYTES_MAX as LONGEST
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.primitives.wire.limits import KEY_BYTES_MAX, REQUEST_BYTES_MAX
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

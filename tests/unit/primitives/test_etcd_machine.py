@@ -9,11 +9,17 @@ from typing import Any
 import pytest
 
 from quorate.bench.checker.models.etcd import Space
-from quorate.primitives import etcd_leases, etcd_revisions, kv_versions
 from quorate.primitives.errors import Code
-from quorate.primitives.etcd_leases import KEYS_MAX
-from quorate.primitives.etcd_machine import EtcdMachine, Op, QueryOp, Refusal
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.host.catalog import CatalogOp
+from quorate.primitives.host.history import EVENT_OVERHEAD_BYTES, history_prefix, read_event
+from quorate.primitives.host.layout import table_prefix
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.replicated.versions import RANGE_REMOVED
+from quorate.primitives.types.etcd import machine_leases as etcd_leases
+from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
+from quorate.primitives.types.etcd.machine import EtcdMachine, Op, QueryOp, Refusal
+from quorate.primitives.types.etcd.machine_leases import KEYS_MAX
+from quorate.primitives.types.etcd.wire import (
     END,
     HEAD,
     KEY_BYTES_MAX,
@@ -41,14 +47,10 @@ from quorate.primitives.etcd_steps import (
     encode_transaction,
     rest_of,
 )
-from quorate.primitives.events import EventKind
-from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.host.history import EVENT_OVERHEAD_BYTES, history_prefix, read_event
-from quorate.primitives.host.layout import table_prefix
-from quorate.primitives.ids import CATALOG_ID
-from quorate.primitives.kv_versions import RANGE_REMOVED
-from quorate.primitives.pages import decode_page as decode_rows
-from quorate.primitives.records import U64, Answer, Type
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import CATALOG_ID
+from quorate.primitives.wire.pages import decode_page as decode_rows
+from quorate.primitives.wire.records import U64, Answer, Type
 from tests.helpers.local_group import Group
 
 ALL = b"\0"

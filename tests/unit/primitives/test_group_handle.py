@@ -9,7 +9,7 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import SessionLost, TooLarge
-from quorate.primitives.group import Group, Member, Membership, MembershipEnded, Reply
+from quorate.primitives.types.group.handle import Group, Member, Membership, MembershipEnded, Reply
 from tests.helpers.local_group import Group as RaftGroup
 from tests.helpers.local_port import LocalPort
 

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives import group_machine
-from quorate.primitives.codec import encode_key
 from quorate.primitives.errors import Code
-from quorate.primitives.group_machine import (
+from quorate.primitives.types.group import machine as group_machine
+from quorate.primitives.types.group.machine import (
     DATA_BYTES_MAX,
     JOINED,
     LEFT,
@@ -21,8 +20,9 @@ from quorate.primitives.group_machine import (
     QueryOp,
     acknowledged,
 )
-from quorate.primitives.pages import decode_page
-from quorate.primitives.records import U64, Answer
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import U64, Answer
 from tests.helpers.local_group import OnePrimitive, Session
 
 GRACE_MS = 5_000

@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 import trio
 
-from quorate.primitives import id_generator_machine
 from quorate.primitives.errors import Code, Unavailable
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.id_generator import IdGenerator
-from quorate.primitives.id_generator_machine import BLOCK_MAX, IdGeneratorMachine, Op, QueryOp
-from quorate.primitives.ids import CATALOG_ID, GroupId, SlotId
-from quorate.primitives.lock_machine import LockMachine
-from quorate.primitives.records import U64, Type
 from quorate.primitives.registry import machines
+from quorate.primitives.types.id_generator import machine as id_generator_machine
+from quorate.primitives.types.id_generator.handle import IdGenerator
+from quorate.primitives.types.id_generator.machine import BLOCK_MAX, IdGeneratorMachine, Op, QueryOp
+from quorate.primitives.types.lock.machine import LockMachine
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, SlotId
+from quorate.primitives.wire.records import U64, Type
 from tests.helpers.local_group import EPOCH, SLOTS_HERE, Group, OnePrimitive, Session, create, slot_of
 from tests.helpers.local_port import LocalPort
 

@@ -10,10 +10,10 @@ import trio
 from trio.testing import MockClock
 
 from quorate.primitives.errors import BadPosition, CommandRefused, Compacted, SessionLost, TooLarge
-from quorate.primitives.kv import Check, Get, KeyRange, Kv, KvLease, Put
-from quorate.primitives.kv_machine import QueryOp
-from quorate.primitives.pages import decode_page
-from quorate.primitives.watching import Watch
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.kv.handle import Check, Get, KeyRange, Kv, KvLease, Put
+from quorate.primitives.types.kv.machine import QueryOp
+from quorate.primitives.wire.pages import decode_page
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

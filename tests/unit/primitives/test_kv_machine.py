@@ -8,14 +8,14 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import decode_value, encode_key, encode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.history import AGE_SLACK_MS
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.kv_machine import HEAD, KvMachine, Op, QueryOp, Step
-from quorate.primitives.limits import HISTORY_AGE_MS
-from quorate.primitives.pages import decode_page
-from quorate.primitives.records import U32, U64, Answer
+from quorate.primitives.types.kv.machine import HEAD, KvMachine, Op, QueryOp, Step
+from quorate.primitives.wire.codec import decode_value, encode_key, encode_value
+from quorate.primitives.wire.limits import HISTORY_AGE_MS
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import U32, U64, Answer
 from tests.helpers.local_group import OnePrimitive, Session
 
 Entry = tuple[int, int, int, int, Any]

@@ -6,12 +6,12 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from quorate.primitives.gathering import Gathering
-from quorate.primitives.ids import Revision
-from quorate.primitives.list import List
-from quorate.primitives.map import Map
-from quorate.primitives.records import U32, Answer
-from quorate.primitives.set import Set
+from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.types.list.handle import List
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.types.set.handle import Set
+from quorate.primitives.wire.ids import Revision
+from quorate.primitives.wire.records import U32, Answer
 
 
 class Immediate:

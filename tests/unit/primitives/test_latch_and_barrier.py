@@ -6,17 +6,17 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from quorate.primitives import gate
-from quorate.primitives.barrier import Barrier, BrokenBarrier, Round
-from quorate.primitives.barrier_machine import BarrierMachine
-from quorate.primitives.barrier_machine import Op as BarrierOp
 from quorate.primitives.errors import Code, ConfigMismatch, SessionLost
-from quorate.primitives.gate import PASSED
-from quorate.primitives.latch import Latch
-from quorate.primitives.latch_machine import LatchMachine
-from quorate.primitives.latch_machine import Op as LatchOp
-from quorate.primitives.line import SLICE_WAITERS
-from quorate.primitives.records import U64
+from quorate.primitives.replicated import gate
+from quorate.primitives.replicated.gate import PASSED
+from quorate.primitives.replicated.line import SLICE_WAITERS
+from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier, Round
+from quorate.primitives.types.barrier.machine import BarrierMachine
+from quorate.primitives.types.barrier.machine import Op as BarrierOp
+from quorate.primitives.types.latch.handle import Latch
+from quorate.primitives.types.latch.machine import LatchMachine
+from quorate.primitives.types.latch.machine import Op as LatchOp
+from quorate.primitives.wire.records import U64
 from tests.helpers.local_group import Group, OnePrimitive, Session
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

@@ -11,13 +11,13 @@ from trio.testing import wait_all_tasks_blocked
 
 from quorate import EtcdPut, Put
 from quorate.primitives.errors import CommandRefused
-from quorate.primitives.etcd import Etcd
-from quorate.primitives.etcd_leases import KEYS_MAX, PASSED_MAX
-from quorate.primitives.etcd_machine import Op, QueryOp
-from quorate.primitives.etcd_steps import encode_keys
-from quorate.primitives.kv import Kv
-from quorate.primitives.kv_leases import SLICE_KEYS
-from quorate.primitives.pages import decode_page
+from quorate.primitives.types.etcd.handle import Etcd
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.machine_leases import KEYS_MAX, PASSED_MAX
+from quorate.primitives.types.etcd.wire import encode_keys
+from quorate.primitives.types.kv.handle import Kv
+from quorate.primitives.types.kv.machine_leases import SLICE_KEYS
+from quorate.primitives.wire.pages import decode_page
 from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 from tests.helpers.local_group import Group

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.primitives import watching
 from quorate.primitives.errors import Code, TooLarge
-from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.list import List
-from quorate.primitives.list_machine import FIND_MAX, INSERT_MANY_MAX, ListMachine, Op, QueryOp
+from quorate.primitives.handles import watching
+from quorate.primitives.types.list.handle import List
+from quorate.primitives.types.list.machine import FIND_MAX, INSERT_MANY_MAX, ListMachine, Op, QueryOp
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from tests.helpers.local_group import Group, Session, create
 from tests.helpers.local_port import LocalPort
 

@@ -9,9 +9,9 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import SessionLost, Unavailable
-from quorate.primitives.holding import RELEASE_SECONDS
-from quorate.primitives.lock import Grant, Lock
-from quorate.primitives.map import Map
+from quorate.primitives.handles.holding import RELEASE_SECONDS
+from quorate.primitives.types.lock.handle import Grant, Lock
+from quorate.primitives.types.map.handle import Map
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

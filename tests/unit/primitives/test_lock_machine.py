@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives import lock_machine as locking
 from quorate.primitives.errors import Code
-from quorate.primitives.line import SLICE_WAITERS
-from quorate.primitives.lock_machine import LockMachine, Op, QueryOp
+from quorate.primitives.replicated.line import SLICE_WAITERS
+from quorate.primitives.types.lock import machine as locking
+from quorate.primitives.types.lock.machine import LockMachine, Op, QueryOp
 from tests.helpers.local_group import OnePrimitive, Session
 
 TYPE = LockMachine.TYPE

@@ -9,7 +9,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import SessionLost
-from quorate.primitives.lock import Lock, Locks
+from quorate.primitives.types.lock.handle import Lock, Locks
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalLease, LocalPort
 from tests.helpers.waiting import GUARD_S

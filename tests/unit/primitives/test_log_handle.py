@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from quorate.primitives.log import SAVE_EVERY, EntriesMissed, Log, LogEntry, LogInfo
+from quorate.primitives.types.log.handle import SAVE_EVERY, EntriesMissed, Log, LogEntry, LogInfo
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

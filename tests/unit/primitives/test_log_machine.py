@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.log_machine import APPEND_MAX, INFO, SLICE_ROWS, LogMachine, Op, QueryOp
-from quorate.primitives.pages import decode_page
-from quorate.primitives.records import Fire, encode_fire
+from quorate.primitives.types.log.machine import APPEND_MAX, INFO, SLICE_ROWS, LogMachine, Op, QueryOp
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import Fire, encode_fire
 from tests.helpers.local_group import OnePrimitive
 
 

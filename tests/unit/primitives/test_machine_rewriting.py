@@ -7,8 +7,8 @@ import ast
 
 import pytest
 
-from quorate.primitives import machine_steps
-from quorate.primitives.machine_rewriting import counting
+from quorate.primitives.types.machine import machine_steps
+from quorate.primitives.types.machine.machine_rewriting import counting
 
 _HEAD = """
 import collections, dataclasses, datetime, decimal, enum, functools, itertools

@@ -8,11 +8,11 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from quorate.primitives.entries import MEMBERS, SLICE_ROWS
 from quorate.primitives.errors import UpgradeNeeded
-from quorate.primitives.map import Added, Map
-from quorate.primitives.map_machine import Op
-from quorate.primitives.map_waiting import KEYS_WATCHED_MAX
+from quorate.primitives.replicated.entries import MEMBERS, SLICE_ROWS
+from quorate.primitives.types.map.handle import Added, Map
+from quorate.primitives.types.map.handle_waiting import KEYS_WATCHED_MAX
+from quorate.primitives.types.map.machine import Op
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

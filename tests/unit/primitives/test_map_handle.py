@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.primitives.counter import Counter
 from quorate.primitives.errors import BadPosition, ConfigMismatch, OverflowRefused, TooLarge, TypeMismatch
-from quorate.primitives.handle import SEQUENTIAL, Causal
-from quorate.primitives.limits import INT_MAX, VALUE_BYTES_MAX
-from quorate.primitives.map import Entry, Map
+from quorate.primitives.handles.handle import SEQUENTIAL, Causal
+from quorate.primitives.types.counter.handle import Counter
+from quorate.primitives.types.map.handle import Entry, Map
+from quorate.primitives.wire.limits import INT_MAX, VALUE_BYTES_MAX
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

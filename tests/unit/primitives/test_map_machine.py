@@ -6,11 +6,12 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import encode_value
-from quorate.primitives.entries import HEADER, SLICE_ROWS
 from quorate.primitives.errors import Code
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.limits import (
+from quorate.primitives.replicated.entries import HEADER, SLICE_ROWS
+from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.limits import (
     INT_MAX,
     INT_MIN,
     KEY_BYTES_MAX,
@@ -19,9 +20,8 @@ from quorate.primitives.limits import (
     TTL_MS_MAX,
     VALUE_BYTES_MAX,
 )
-from quorate.primitives.map_machine import Flag, MapMachine, Op, QueryOp
-from quorate.primitives.pages import decode_page, decode_series
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.pages import decode_page, decode_series
+from quorate.primitives.wire.records import Answer
 from tests.helpers.local_group import Group, Session, create
 
 TYPE = MapMachine.TYPE

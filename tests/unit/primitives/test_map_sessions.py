@@ -9,16 +9,16 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from quorate.primitives.election import Election
-from quorate.primitives.entries import SLICE_BOUND
 from quorate.primitives.errors import Code, Retry, SessionClosing, SessionLost
-from quorate.primitives.events import EventKind
-from quorate.primitives.limits import PUT_MANY_MAX
-from quorate.primitives.lock import Lock
-from quorate.primitives.map import Entry, Map
-from quorate.primitives.map_machine import Flag, MapMachine, Op, QueryOp
-from quorate.primitives.pages import decode_page
-from quorate.primitives.queue import Queue
+from quorate.primitives.replicated.entries import SLICE_BOUND
+from quorate.primitives.types.election.handle import Election
+from quorate.primitives.types.lock.handle import Lock
+from quorate.primitives.types.map.handle import Entry, Map
+from quorate.primitives.types.map.machine import Flag, MapMachine, Op, QueryOp
+from quorate.primitives.types.queue.handle import Queue
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import PUT_MANY_MAX
+from quorate.primitives.wire.pages import decode_page
 from tests.helpers.local_group import Group, OnePrimitive, Session
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

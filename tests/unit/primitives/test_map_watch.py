@@ -10,11 +10,11 @@ import trio
 from trio.testing import MockClock
 
 from quorate.primitives.errors import BadPosition, Deleted
-from quorate.primitives.limits import PAGE_ROWS_MAX
-from quorate.primitives.map import Map
-from quorate.primitives.position import Position
-from quorate.primitives.watch import Event
-from quorate.primitives.watching import Watch
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.position import Position
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import encode_key
-from quorate.primitives.counter_map import CounterMap
 from quorate.primitives.errors import Code, TooLarge
-from quorate.primitives.log import Log
-from quorate.primitives.multimap import Multimap
-from quorate.primitives.multimap_machine import (
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.types.counter_map.handle import CounterMap
+from quorate.primitives.types.log.handle import Log
+from quorate.primitives.types.multimap.handle import Multimap
+from quorate.primitives.types.multimap.machine import (
     SLICE_VALUES,
     MultimapMachine,
     Op,
@@ -21,8 +21,8 @@ from quorate.primitives.multimap_machine import (
     place,
     within_place,
 )
-from quorate.primitives.watch import Event
-from quorate.primitives.work_queue import WorkQueue
+from quorate.primitives.types.work_queue.handle import WorkQueue
+from quorate.primitives.wire.codec import encode_key
 from tests.helpers.local_group import Group, OnePrimitive, Session, create
 from tests.helpers.local_port import LocalPort
 

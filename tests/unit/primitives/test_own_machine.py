@@ -12,12 +12,13 @@ import pytest
 
 import quorate
 import quorate.testing
-from quorate.primitives import machine_sizes, own_machine
-from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import CommandRefused, ConfigMismatch, QuorateError
-from quorate.primitives.machine_loading import CLASSES, BadMachine, load
-from quorate.primitives.machine_steps import STEPS_MAX
-from quorate.primitives.own_machine import MachineMachine
+from quorate.primitives.types.machine import machine as own_machine
+from quorate.primitives.types.machine import machine_sizes
+from quorate.primitives.types.machine.machine import MachineMachine
+from quorate.primitives.types.machine.machine_loading import CLASSES, BadMachine, load
+from quorate.primitives.types.machine.machine_steps import STEPS_MAX
+from quorate.primitives.wire.codec import encode_value
 
 
 class Auction(quorate.StateMachine):

@@ -7,11 +7,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.primitives.errors import BadPosition
-from quorate.primitives.handle import Causal, Stale
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.position import WHOLE, Position, mark_of
-from quorate.primitives.records import Read
-from quorate.primitives.watch import Listing, StreamEvent, before
+from quorate.primitives.handles.handle import Causal, Stale
+from quorate.primitives.handles.watch import Listing, StreamEvent, before
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.position import WHOLE, Position, mark_of
+from quorate.primitives.wire.records import Read
 
 CLUSTER = b"c" * 16
 SOME = PrimitiveId(SlotId(7), Revision(9))

@@ -15,7 +15,8 @@ from cbor2 import dumps, loads
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.primitives.codec import (
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.wire.codec import (
     ENVELOPE_DEPTH_MAX,
     canonical,
     check_name,
@@ -31,8 +32,7 @@ from quorate.primitives.codec import (
     read_value,
     unpack,
 )
-from quorate.primitives.errors import TooLarge
-from quorate.primitives.limits import (
+from quorate.primitives.wire.limits import (
     ENVELOPE_BYTES_MAX,
     INT_MAX,
     INT_MIN,
@@ -41,7 +41,7 @@ from quorate.primitives.limits import (
     VALUE_BYTES_MAX,
     VALUE_DEPTH_MAX,
 )
-from quorate.primitives.unreadable import Unreadable
+from quorate.primitives.wire.unreadable import Unreadable
 
 ZONES = st.integers(-14 * 60, 14 * 60).map(lambda minutes: timezone(timedelta(minutes=minutes)))
 SCALARS = (

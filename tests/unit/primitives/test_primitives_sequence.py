@@ -6,8 +6,8 @@ from random import Random
 
 import pytest
 
-from quorate.primitives.machine import Table
-from quorate.primitives.sequence import BLOCK_MAX, BLOCK_MIN, Sequence, Shape, items_of
+from quorate.primitives.replicated.machine import Table
+from quorate.primitives.types.list.machine_sequence import BLOCK_MAX, BLOCK_MIN, Sequence, Shape, items_of
 from tests.helpers.local_group import MemoryRows
 
 

@@ -9,12 +9,12 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from quorate.primitives.election import Election, Leadership
-from quorate.primitives.list import List
-from quorate.primitives.queue import Queue
-from quorate.primitives.set import Set
-from quorate.primitives.value import Value
-from quorate.primitives.watching import Watch
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.election.handle import Election, Leadership
+from quorate.primitives.types.list.handle import List
+from quorate.primitives.types.queue.handle import Queue
+from quorate.primitives.types.set.handle import Set
+from quorate.primitives.types.value.handle import Value
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

@@ -9,8 +9,8 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import ConfigMismatch, Overloaded, Retry, SessionLost, TooLarge
-from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.queue import Queue, QueueFull
+from quorate.primitives.types.queue.handle import Queue, QueueFull
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

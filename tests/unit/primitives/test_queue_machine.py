@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives import queue_machine as queueops
 from quorate.primitives.errors import Code
-from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.line import SLICE_WAITERS
-from quorate.primitives.pages import decode_page
-from quorate.primitives.queue_machine import OFFER_MANY_MAX, SLICE_ROWS, Op, QueryOp, QueueMachine
+from quorate.primitives.replicated.line import SLICE_WAITERS
+from quorate.primitives.types.queue import machine as queueops
+from quorate.primitives.types.queue.machine import OFFER_MANY_MAX, SLICE_ROWS, Op, QueryOp, QueueMachine
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.pages import decode_page
 from tests.helpers.local_group import OnePrimitive, Session
 
 TYPE = QueueMachine.TYPE

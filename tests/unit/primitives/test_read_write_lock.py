@@ -9,8 +9,8 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import Code, SessionLost
-from quorate.primitives.read_write_lock import ReadWriteLock
-from quorate.primitives.read_write_lock_machine import Op, ReadWriteLockMachine
+from quorate.primitives.types.read_write_lock.handle import ReadWriteLock
+from quorate.primitives.types.read_write_lock.machine import Op, ReadWriteLockMachine
 from tests.helpers.local_group import Group, OnePrimitive
 from tests.helpers.local_port import LocalPort
 

@@ -14,11 +14,11 @@ import pytest
 import quorate
 from quorate.bench.checker.kind import Kind
 from quorate.bench.workloads.catalog import workloads_of
-from quorate.ops.app import build
-from quorate.ops.program import App
-from quorate.primitives.handle import Handle
-from quorate.primitives.machine import Machine
+from quorate.ops.cli.app import build
+from quorate.ops.cli.program import App
+from quorate.primitives.handles.handle import Handle
 from quorate.primitives.registry import TYPES, PrimitiveType, machines
+from quorate.primitives.replicated.machine import Machine
 from quorate.router.blocking.generator import COMMAND
 from quorate.router.client.openers import Openers
 
@@ -41,39 +41,41 @@ def text(path: str) -> str:
 
 def missing(found: PrimitiveType) -> Iterator[str]:
     """What the type lacks, each with its place."""
-    name, cls, file = found.name, found.handle, found.file or found.name
-    machine = find(f"{found.module}_machine", f"{cls}Machine")
+    name, cls, folder = found.name, found.handle, f"primitives/types/{found.name}"
+    machine = find(found.machine_module, f"{cls}Machine")
     number = getattr(machine, "TYPE", None)
     if not (isinstance(machine, type) and issubclass(machine, Machine)):
-        yield f"the machine: class {cls}Machine in primitives/{file}_machine.py"
+        yield f"the machine: class {cls}Machine in {folder}/machine.py"
     elif name != machine.NAME or not hasattr(machine, "OPERATIONS"):
-        yield f'NAME = "{name}" and OPERATIONS: in {cls}Machine in primitives/{file}_machine.py'
+        yield f'NAME = "{name}" and OPERATIONS: in {cls}Machine in {folder}/machine.py'
     elif any(isinstance(node, ast.AsyncFunctionDef) for node in ast.walk(
-        ast.parse(text(f"primitives/{file}_machine.py"))
+        ast.parse(text(f"{folder}/machine.py"))
     )):
-        yield f"a machine without async, which mypyc compiles: in primitives/{file}_machine.py"
+        yield f"a machine without async, which mypyc compiles: in {folder}/machine.py"
     handle = find(found.module, cls)
     if not (isinstance(handle, type) and issubclass(handle, Handle)):
-        yield f"the handle: class {cls} in primitives/{file}.py"
+        yield f"the handle: class {cls} in {folder}/handle.py"
     else:
         if number != handle.TYPE or name != handle.NAME:
-            yield f"TYPE and NAME of {cls}Machine: in class {cls} in primitives/{file}.py"
+            yield f"TYPE and NAME of {cls}Machine: in class {cls} in {folder}/handle.py"
         if not handle.__doc__:
-            yield f"a docstring for users: of class {cls} in primitives/{file}.py"
+            yield f"a docstring for users: of class {cls} in {folder}/handle.py"
     for exported in (cls, *found.exports):
         line = f"from {found.module} import {exported} as {exported}"
-        if line not in text("quorate/__init__.py"):
-            yield f"the export: {line}, in quorate/__init__.py: run {COMMAND}"
+        if line not in text("quorate/_names_generated.py"):
+            yield f"the export: {exported}: run {COMMAND}"
+        if isinstance(kind := find(found.module, exported), type) and kind.__module__ != "quorate":
+            yield f"its public name: publish({exported}) at the end of the file that defines it"
     opener = getattr(Openers, name, None)
     if opener is None or signature(opener).return_annotation != cls:
         yield f"the typed opener: run {COMMAND}"
-    if find("quorate.router.blocking.handles", cls) is None:
+    if find("quorate.router.blocking.handles_generated", cls) is None:
         yield f"the blocking class: run {COMMAND}"
     commands = found.commands.replace("-", "_")
-    if not isinstance(find(f"quorate.ops.commands.{commands}", "app"), App):
-        yield f"the command group: app in ops/commands/{commands}.py"
+    if not isinstance(find(f"quorate.ops.commands.data.types.{commands}", "app"), App):
+        yield f"the command group: app in ops/commands/data/types/{commands}.py"
     elif found.commands not in build():
-        yield f"the command group's entry: in ops/app.py, which should find ops/commands/{commands}.py itself"
+        yield f"the command group's entry: in ops/cli/app.py, which should find {commands}.py itself"
     if find_spec(f"quorate.bench.workloads.{name}") is None or not list(workloads_of(name)):
         yield f"the workload: a subclass of Workload in bench/workloads/{name}.py"
     if not isinstance(find(f"quorate.bench.checker.models.{name}", "KIND"), Kind):
@@ -96,7 +98,7 @@ def test_a_type_that_is_only_registered_lacks_everything() -> None:
         "the machine", "the handle", "the export", "the typed opener", "the blocking class",
         "the command group", "the workload", "the checker's model", "its operations", "its documentation",
     ]
-    assert "class HighWater in primitives/high_water.py" in lacks[1]
+    assert "class HighWater in primitives/types/high_water/handle.py" in lacks[1]
 
 
 def test_no_two_types_have_the_same_number() -> None:
@@ -104,9 +106,5 @@ def test_no_two_types_have_the_same_number() -> None:
 
 
 def test_every_exported_name_is_written_for_type_checkers() -> None:
-    """Type checkers read the imports of ``quorate/__init__.py``, programs use the table: both must agree."""
-    tree = ast.parse(text("quorate/__init__.py"))
-    guard = next(node for node in tree.body if isinstance(node, ast.If))
-    imports = [node for node in guard.body if isinstance(node, ast.ImportFrom)]
-    written = {alias.asname for node in imports for alias in node.names}
-    assert written == {*quorate.__all__, *quorate._MODULES}
+    imports = ast.parse(text("quorate/_names_generated.py")).body[1:]
+    assert {alias.asname for node in imports for alias in node.names} == set(quorate.__all__)

@@ -9,10 +9,10 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import Code, ConfigMismatch, SessionLost
-from quorate.primitives.permits import GRANTS_A_REVISION, SLICE_GRANTS
-from quorate.primitives.records import U64
-from quorate.primitives.semaphore import PermitCounts, Semaphore, TooFewPermits
-from quorate.primitives.semaphore_machine import Op, QueryOp, SemaphoreMachine
+from quorate.primitives.replicated.permits import GRANTS_A_REVISION, SLICE_GRANTS
+from quorate.primitives.types.semaphore.handle import PermitCounts, Semaphore, TooFewPermits
+from quorate.primitives.types.semaphore.machine import Op, QueryOp, SemaphoreMachine
+from quorate.primitives.wire.records import U64
 from tests.helpers.local_group import Group, OnePrimitive, Session
 from tests.helpers.local_port import LocalPort
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import Code, ConfigMismatch, TooLarge
-from quorate.primitives.set import Set
-from quorate.primitives.set_machine import MANY_MAX, Op, QueryOp, SetMachine
+from quorate.primitives.types.set.handle import Set
+from quorate.primitives.types.set.machine import MANY_MAX, Op, QueryOp, SetMachine
 from tests.helpers.local_group import Group, Session, create
 from tests.helpers.local_port import LocalPort
 

@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterator
 import pytest
 from sortedcontainers import SortedSet
 
-from quorate.primitives import counter_map_machine as countops
-from quorate.primitives import map_machine as mapops
-from quorate.primitives import multimap_machine as multiops
-from quorate.primitives import queue_machine as queueops
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.machine import Machine
+from quorate.primitives.replicated.machine import Machine
+from quorate.primitives.types.counter_map import machine as countops
+from quorate.primitives.types.map import machine as mapops
+from quorate.primitives.types.multimap import machine as multiops
+from quorate.primitives.types.queue import machine as queueops
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import PrimitiveId
 from tests.helpers.local_group import Client, Group, MemoryRows, small_group
 
 ROWS = 3000

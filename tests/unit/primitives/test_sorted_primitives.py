@@ -10,14 +10,14 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.primitives import sorted_entries
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code, ConfigMismatch, Deleted, TooLarge
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.map_machine import Flag, Op
-from quorate.primitives.sorted_entries import NUMBER_MAX, numbered
-from quorate.primitives.sorted_map import SortedMap
-from quorate.primitives.sorted_set import SortedSet
+from quorate.primitives.replicated import sorted_entries
+from quorate.primitives.replicated.sorted_entries import NUMBER_MAX, numbered
+from quorate.primitives.types.map.machine import Flag, Op
+from quorate.primitives.types.sorted_map.handle import SortedMap
+from quorate.primitives.types.sorted_set.handle import SortedSet
+from quorate.primitives.wire.codec import encode_key, encode_value
 from tests.helpers.local_group import Group, OnePrimitive
 from tests.helpers.local_port import LocalPort
 

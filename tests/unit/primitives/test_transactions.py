@@ -11,8 +11,8 @@ from trio.testing import wait_all_tasks_blocked
 
 import quorate
 from quorate import Check, NotApplied, Put, step
-from quorate.primitives.handle import Taking
-from quorate.primitives.holding import Held
+from quorate.primitives.handles.handle import Taking
+from quorate.primitives.handles.holding import Held
 from quorate.router.client.openers import Openers
 from quorate.router.client.together import Together
 from tests.helpers.local_group import Group

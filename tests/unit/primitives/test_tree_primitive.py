@@ -10,8 +10,8 @@ import trio
 from trio.testing import MockClock
 
 from quorate.primitives.errors import Code
-from quorate.primitives.tree import HasChildren, NoParent, Tree
-from quorate.primitives.tree_machine import HAS_CHILDREN, PATH, REMOVED_MAX, Flag, Op, QueryOp
+from quorate.primitives.types.tree.handle import HasChildren, NoParent, Tree
+from quorate.primitives.types.tree.machine import HAS_CHILDREN, PATH, REMOVED_MAX, Flag, Op, QueryOp
 from tests.helpers.local_group import Group, OnePrimitive
 from tests.helpers.local_port import LocalPort
 

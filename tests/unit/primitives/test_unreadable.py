@@ -8,21 +8,21 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.primitives.codec import encode_key
-from quorate.primitives.election import Election
-from quorate.primitives.election_machine import Op as ElectionOp
-from quorate.primitives.handle import Handle
-from quorate.primitives.list import List
-from quorate.primitives.list_machine import Op as ListOp
-from quorate.primitives.map import Map
-from quorate.primitives.map_machine import Op as MapOp
-from quorate.primitives.queue import Queue
-from quorate.primitives.queue_machine import Op as QueueOp
-from quorate.primitives.set import Set
-from quorate.primitives.set_machine import Op as SetOp
-from quorate.primitives.unreadable import Unreadable
-from quorate.primitives.value import Value
-from quorate.primitives.value_machine import Op as ValueOp
+from quorate.primitives.handles.handle import Handle
+from quorate.primitives.types.election.handle import Election
+from quorate.primitives.types.election.machine import Op as ElectionOp
+from quorate.primitives.types.list.handle import List
+from quorate.primitives.types.list.machine import Op as ListOp
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.types.queue.handle import Queue
+from quorate.primitives.types.queue.machine import Op as QueueOp
+from quorate.primitives.types.set.handle import Set
+from quorate.primitives.types.set.machine import Op as SetOp
+from quorate.primitives.types.value.handle import Value
+from quorate.primitives.types.value.machine import Op as ValueOp
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.unreadable import Unreadable
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 from tests.helpers.waiting import GUARD_S

@@ -8,9 +8,9 @@ import pytest
 import trio
 
 from quorate.primitives.errors import Code, TooLarge
-from quorate.primitives.limits import VALUE_BYTES_MAX
-from quorate.primitives.value import Value
-from quorate.primitives.value_machine import Op, QueryOp, ValueMachine
+from quorate.primitives.types.value.handle import Value
+from quorate.primitives.types.value.machine import Op, QueryOp, ValueMachine
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from tests.helpers.local_group import Group, Session, create
 from tests.helpers.local_port import LocalPort
 

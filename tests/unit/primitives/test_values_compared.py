@@ -7,13 +7,13 @@ from typing import Any
 import pytest
 from cbor2 import dumps
 
-from quorate.primitives import map_machine as mapops
-from quorate.primitives.codec import encode_key
-from quorate.primitives.list import List
-from quorate.primitives.map import Map
-from quorate.primitives.records import Answer
-from quorate.primitives.reference import Reference
-from quorate.primitives.value import Value
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.list.handle import List
+from quorate.primitives.types.map import machine as mapops
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.types.value.handle import Value
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.records import Answer
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 

@@ -7,7 +7,7 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import ConfigMismatch, SessionLost
-from quorate.primitives.work_queue import Task, TaskInfo, Work, WorkQueue, WorkStats
+from quorate.primitives.types.work_queue.handle import Task, TaskInfo, Work, WorkQueue, WorkStats
 from tests.helpers.local_port import LocalPort
 from tests.helpers.work_queues import Pair
 

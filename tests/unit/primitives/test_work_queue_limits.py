@@ -10,12 +10,12 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from quorate.primitives.errors import Code
-from quorate.primitives.limits import INT_MAX, TTL_MS_MAX
-from quorate.primitives.pages import decode_series
-from quorate.primitives.work_queue import Task, WorkLimits, WorkQueue
-from quorate.primitives.work_queue_machine import MANY_MAX, SUBMIT_MAX, Op
-from quorate.primitives.work_queue_pace import RATE_MAX
-from quorate.primitives.work_queue_tasks import SLICE_SERVED, TASK
+from quorate.primitives.types.work_queue.handle import Task, WorkLimits, WorkQueue
+from quorate.primitives.types.work_queue.machine import MANY_MAX, SUBMIT_MAX, Op
+from quorate.primitives.types.work_queue.machine_pace import RATE_MAX
+from quorate.primitives.types.work_queue.machine_tasks import SLICE_SERVED, TASK
+from quorate.primitives.wire.limits import INT_MAX, TTL_MS_MAX
+from quorate.primitives.wire.pages import decode_series
 from tests.helpers.chance import TIMES
 from tests.helpers.work_queues import OneWorkQueue, Pair
 

@@ -6,18 +6,11 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives import work_queue_machine as workops
 from quorate.primitives.errors import Code
-from quorate.primitives.line import SLICE_WAITERS
-from quorate.primitives.work_queue_machine import (
-    INFO,
-    SLICE_HELD,
-    STATS,
-    SUBMIT_MAX,
-    Op,
-    QueryOp,
-)
-from quorate.primitives.work_queue_tasks import LOST_MAX, SLICE_ROWS, SLICE_SERVED
+from quorate.primitives.replicated.line import SLICE_WAITERS
+from quorate.primitives.types.work_queue import machine as workops
+from quorate.primitives.types.work_queue.machine import INFO, SLICE_HELD, STATS, SUBMIT_MAX, Op, QueryOp
+from quorate.primitives.types.work_queue.machine_tasks import LOST_MAX, SLICE_ROWS, SLICE_SERVED
 from tests.helpers.work_queues import OneWorkQueue, opened
 
 FINISHING = [(Op.COMPLETE, []), (Op.FAIL, [0]), (Op.FAIL, [None]), (Op.RELEASE, []), (Op.EXTEND, [5])]

@@ -9,11 +9,11 @@ from collections.abc import Callable
 
 import pytest
 
-from quorate.primitives.codec import decode_value, encode_key, encode_value
 from quorate.primitives.errors import SessionLost
-from quorate.primitives.ids import GroupId
-from quorate.primitives.map_machine import Op, QueryOp
-from quorate.primitives.records import Expire, encode_expire
+from quorate.primitives.types.map.machine import Op, QueryOp
+from quorate.primitives.wire.codec import decode_value, encode_key, encode_value
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import Expire, encode_expire
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.router_driver import Driver

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.limits import BATCH_COMMANDS_MAX
-from quorate.primitives.records import Type
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
+from quorate.primitives.wire.records import Type
 from quorate.router.session.calls import Call, CallKind
 from quorate.router.session.pipelines import BATCH_BYTES_MAX, Pipeline
 

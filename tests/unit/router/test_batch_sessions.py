@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.errors import Code, ProtocolError, SessionLost
-from quorate.primitives.ids import GroupId
-from quorate.primitives.limits import ANSWERS_STORED_MAX
-from quorate.primitives.map_machine import Op
-from quorate.primitives.queue import Op as QueueOp
-from quorate.primitives.records import COMMAND_HEADER, U32, Expire, Kind, encode_answer, encode_expire
-from quorate.primitives.reference import Reference
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.map.machine import Op
+from quorate.primitives.types.queue.handle import Op as QueueOp
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
+from quorate.primitives.wire.records import COMMAND_HEADER, U32, Expire, Kind, encode_answer, encode_expire
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import SessionSettings
 from tests.helpers.chance import TIMES

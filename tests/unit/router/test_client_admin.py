@@ -8,10 +8,10 @@ from typing import Any, cast
 import pytest
 import trio
 
-from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code, Overloaded, Unavailable
-from quorate.primitives.ids import Revision
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import Revision
+from quorate.primitives.wire.records import Answer
 from quorate.router.client.admin import ASKED_AT_ONCE, Administrator
 from quorate.router.client.trio_driver import TrioDriver
 

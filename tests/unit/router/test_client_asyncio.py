@@ -16,8 +16,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.handle import ClientPort
-from quorate.primitives.lock import Lock
+from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.types.lock.handle import Lock
 from quorate.router.client.asyncio_driver import AsyncioDriver
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until

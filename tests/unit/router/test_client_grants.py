@@ -6,7 +6,7 @@ import anyio
 import pytest
 
 import quorate
-from quorate.primitives.counter_machine import Op as CounterOp
+from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.router.client.driver import ClientDriver
 from quorate.router.session.calls import Call
 from tests.helpers.loops import both_loops

@@ -11,11 +11,11 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code, Overloaded, ProtocolError, Unavailable
 from quorate.primitives.host.catalog import Listed, encode_listed
-from quorate.primitives.ids import Revision, SlotId
-from quorate.primitives.records import Answer
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.ids import Revision, SlotId
+from quorate.primitives.wire.records import Answer
 from quorate.router.client.catalog import Catalog
 from quorate.router.client.driver import ClientDriver
 from quorate.router.client.namespaces import Namespaces

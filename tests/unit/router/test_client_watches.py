@@ -7,7 +7,7 @@ import pytest
 
 import quorate
 from quorate.primitives.errors import BadPosition, Unavailable
-from quorate.primitives.handle import SEQUENTIAL, Causal
+from quorate.primitives.handles.handle import SEQUENTIAL, Causal
 from tests.helpers.loops import both_loops
 from tests.helpers.router_model import ModelCluster
 from tests.helpers.router_server import serving, until

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.succession import is_successor
+from quorate.primitives.wire.succession import is_successor
 from quorate.router.lineage import successor_id
 
 NOW_MS = 1_800_000_000_000

@@ -16,7 +16,7 @@ from tests.helpers.devprocess import environment
 
 NODE = """
 import sys, structlog, trio, quorate
-from quorate.ops import logs
+from quorate.ops.cli import logs
 from quorate.shards.process.logs import log
 
 async def run():
@@ -55,7 +55,7 @@ def test_a_node_runs_on_when_its_log_cannot_be_written(tmp_path: Path) -> None:
 
 SERVICE = """
 import os, sys
-from quorate.ops import app, logs
+from quorate.ops.cli import app, logs
 from quorate.shards.process.logs import log
 
 log.warning("not configured")

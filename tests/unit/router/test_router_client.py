@@ -14,10 +14,10 @@ from anyio.abc import SocketAttribute, SocketStream
 
 import quorate
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.limits import ARGUMENT_BYTES_MAX
-from quorate.primitives.reference import Reference
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.handles.reference import Reference
 from quorate.primitives.registry import TYPES
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX
 from quorate.router.client.client import Client
 from quorate.router.client.driver import boottime_ms
 from quorate.router.session.calls import Call

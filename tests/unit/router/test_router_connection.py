@@ -7,8 +7,8 @@ import re
 import pytest
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.limits import UNAUTHENTICATED_FRAME_BYTES_MAX
-from quorate.router.connection import (
+from quorate.primitives.wire.limits import UNAUTHENTICATED_FRAME_BYTES_MAX
+from quorate.router.wire.connection import (
     TRANSITIONS,
     Connection,
     LocalProtocolError,
@@ -22,7 +22,7 @@ from quorate.router.connection import (
     encode_refused,
     encode_welcome,
 )
-from quorate.router.frames import VERSION, FrameKind, encode_control, encode_frame, encode_requests
+from quorate.router.wire.frames import VERSION, FrameKind, encode_control, encode_frame, encode_requests
 
 WELCOME = Welcome(VERSION, b"c" * 16, 3, b"b" * 16, 7)
 

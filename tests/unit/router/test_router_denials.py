@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.errors import PermissionDenied
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.map_machine import Op as MapOp
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.router.session.denials import CHANGE_MS, FinalDenial
 from tests.helpers.router_driver import Driver, counter, lock, number, spread_map
 from tests.helpers.router_model import ModelCluster

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import InvariantViolation, ProtocolError
-from quorate.primitives.limits import CLIENT_FRAME_BYTES_MAX, ENVELOPE_BYTES_MAX
-from quorate.router.frames import (
+from quorate.primitives.wire.limits import CLIENT_FRAME_BYTES_MAX, ENVELOPE_BYTES_MAX
+from quorate.router.wire.frames import (
     HEADER,
     FrameKind,
     Splitter,

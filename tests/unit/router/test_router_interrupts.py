@@ -10,7 +10,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives import queue
+from quorate.primitives.types.queue import handle as queue
 from quorate.router.client import trio_driver as client_driver
 from quorate.router.client.trio_driver import TrioDriver
 from tests.helpers.router_model import ModelCluster

@@ -7,17 +7,17 @@ import struct
 
 import pytest
 
-from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.errors import Code, InvariantViolation, SessionLost
-from quorate.primitives.handle import LeaseState
-from quorate.primitives.ids import GroupId
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.router.connection import MOVES, Capabilities
-from quorate.router.frames import HEADER_BYTES, VERSION, decode_control
+from quorate.primitives.handles.handle import LeaseState
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.wire.ids import GroupId
 from quorate.router.session.keepalives import Keepalives
 from quorate.router.session.leases import LeaseClock
 from quorate.router.session.registrations import RegistrationState
 from quorate.router.session.settings import SessionSettings
+from quorate.router.wire.connection import MOVES, Capabilities
+from quorate.router.wire.frames import HEADER_BYTES, VERSION, decode_control
 from tests.helpers.router_driver import Driver, counter, home, lock, number
 from tests.helpers.router_model import ModelCluster, RandomFaults
 

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from quorate.router.link import LinkLost, SocketLink
+from quorate.router.links.link import LinkLost, SocketLink
 
 
 @asynccontextmanager

@@ -8,8 +8,8 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.router.link import RECEIVE_BYTES, LinkLost
-from quorate.router.memorylink import MemoryLink, memory_pair
+from quorate.router.links.link import RECEIVE_BYTES, LinkLost
+from quorate.router.links.memorylink import MemoryLink, memory_pair
 
 
 async def test_bytes_arrive_whole_and_in_order_in_bounded_pieces() -> None:

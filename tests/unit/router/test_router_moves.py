@@ -10,17 +10,17 @@ from typing import NamedTuple
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter_machine import Op as CounterOp
-from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import Code, SessionLost
-from quorate.primitives.ids import GROUP_SLOT, GroupId
+from quorate.primitives.handles.reference import Reference
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.lock_machine import QueryOp as LockQuery
-from quorate.primitives.map_machine import Op as MapOp
-from quorate.primitives.records import Command
-from quorate.primitives.reference import Reference
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.lock.machine import QueryOp as LockQuery
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
+from quorate.primitives.wire.records import Command
 from quorate.router.session.calls import Call
 from quorate.router.session.connections import REFRESH_MS
 from quorate.router.session.former_moves import MOVED_KEPT_MAX

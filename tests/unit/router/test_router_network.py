@@ -14,7 +14,7 @@ ISOLATED = ("unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo u
 LISTENING = """
 import socket, sys
 import trio
-from quorate.router.network import SYSTEM
+from quorate.router.links.network import SYSTEM
 
 async def main():
     for port, host in enumerate(sys.argv[1:], start=7400):

@@ -11,8 +11,8 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.router.link import LinkLost, SocketLink
-from quorate.router.poller import SelectorEpoll, SystemPoller
+from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.poller import SelectorEpoll, SystemPoller
 from tests.helpers.waiting import GUARD_S
 
 

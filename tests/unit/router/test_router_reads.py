@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives import counter as counters
-from quorate.primitives.codec import encode_key
-from quorate.primitives.counter_machine import Op as CounterOp
-from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import BadPosition
-from quorate.primitives.handle import SEQUENTIAL, Causal, ReadLevel, Stale
-from quorate.primitives.ids import NodeId
-from quorate.primitives.map_machine import Op, QueryOp
-from quorate.primitives.records import Answer
-from quorate.primitives.reference import Reference
+from quorate.primitives.handles.handle import SEQUENTIAL, Causal, ReadLevel, Stale
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.counter import handle as counters
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
+from quorate.primitives.types.map.machine import Op, QueryOp
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.records import Answer
 from tests.helpers.chance import TIMES
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort

@@ -6,7 +6,7 @@ from collections import Counter
 
 import pytest
 
-from quorate.primitives.ids import SLOTS, GroupId
+from quorate.primitives.wire.ids import SLOTS, GroupId
 from quorate.router.ring import rebalance
 
 

@@ -7,9 +7,6 @@ import struct
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter_machine import Op as CounterOp
-from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import (
     Code,
     Overloaded,
@@ -19,19 +16,22 @@ from quorate.primitives.errors import (
     TypeMismatch,
     UpgradeNeeded,
 )
-from quorate.primitives.ids import SLOTS, GroupId, NodeId
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.lock_machine import QueryOp as LockQuery
-from quorate.primitives.map_machine import Op, QueryOp
-from quorate.primitives.queue import Queue
-from quorate.primitives.queue_machine import Op as QueueOp
-from quorate.primitives.queue_machine import QueryOp as QueueQuery
-from quorate.primitives.reference import Reference
-from quorate.router.connection import Capabilities, Negotiated, Welcome, encode_welcome
-from quorate.router.frames import FrameKind, encode_control
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.lock.machine import QueryOp as LockQuery
+from quorate.primitives.types.map.machine import Op, QueryOp
+from quorate.primitives.types.queue.handle import Queue
+from quorate.primitives.types.queue.machine import Op as QueueOp
+from quorate.primitives.types.queue.machine import QueryOp as QueueQuery
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId
 from quorate.router.session.registrations import RegistrationState
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
+from quorate.router.wire.connection import Capabilities, Negotiated, Welcome, encode_welcome
+from quorate.router.wire.frames import FrameKind, encode_control
 from tests.helpers.router_driver import Driver, counter, home, lock, number, spread_map
 from tests.helpers.router_model import ModelCluster, ModelGroup, RandomFaults
 

@@ -8,7 +8,7 @@ import pytest
 from xxhash import xxh3_64_intdigest
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId, PrimitiveId, Revision, SlotId
 from quorate.router.ring import rebalance
 from quorate.router.shardmap import FORMAT, GroupInfo, NodeInfo, ShardMap
 from quorate.router.slots import partition_of_key, slot_of_name, slot_of_partition

@@ -10,8 +10,6 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.errors import (
     BadPosition,
     Code,
@@ -21,12 +19,14 @@ from quorate.primitives.errors import (
     TypeMismatch,
     WatchOverflow,
 )
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import PROGRESS, StreamEvent
 from quorate.primitives.host.history import EVENT_ID
-from quorate.primitives.ids import GroupId, Revision
-from quorate.primitives.map_machine import Op
-from quorate.primitives.position import WHOLE, Position
-from quorate.primitives.reference import Reference
-from quorate.primitives.watch import PROGRESS, StreamEvent
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.map.machine import Op
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import GroupId, Revision
+from quorate.primitives.wire.position import WHOLE, Position
 from quorate.router.session.streams import SessionWatch
 from quorate.router.shardmap import ShardMap
 from tests.helpers.chance import TIMES

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.limits import CLIENT_FRAME_BYTES_MAX, VALUE_BYTES_MAX
-from quorate.primitives.records import U32
-from quorate.router.connection import Connection, Role, Welcome, encode_hello, encode_welcome
-from quorate.router.frames import HEADER_BYTES, VERSION, FrameKind, encode_control
-from quorate.router.watchframes import (
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.limits import CLIENT_FRAME_BYTES_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.records import U32
+from quorate.router.wire.connection import Connection, Role, Welcome, encode_hello, encode_welcome
+from quorate.router.wire.frames import HEADER_BYTES, VERSION, FrameKind, encode_control
+from quorate.router.wire.watchframes import (
     EVENT_OVERHEAD_BYTES,
     FROM_NOW,
     WatchFlag,

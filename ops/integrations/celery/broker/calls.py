@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from quorate.ops.integrations.outages import TRANSIENT, is_in_task
 from quorate.primitives.errors import ClientClosed
-from quorate.router.blocking.handles import Client
+from quorate.router.blocking.handles_generated import Client
 
 logger: Final = logging.getLogger("quorate.celery.broker")
 

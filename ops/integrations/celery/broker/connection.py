@@ -28,8 +28,8 @@ from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
 from quorate.ops.integrations.celery.broker.topology import Topology, keeper_of
 from quorate.ops.integrations.outages import Outage
 from quorate.ops.integrations.parts import parts_of
-from quorate.primitives.handle import LeaseState
-from quorate.router.blocking.handles import Client
+from quorate.primitives.handles.handle import LeaseState
+from quorate.router.blocking.handles_generated import Client
 
 CHECK_SECONDS: Final = 0.25
 """How often a connection looks for lost messages and for an outage while its session is not connected."""

@@ -23,8 +23,8 @@ from quorate.ops.integrations.clients import call_each
 from quorate.ops.integrations.outages import TRANSIENT
 from quorate.ops.integrations.settings import time_to_live
 from quorate.primitives.errors import PermissionDenied
-from quorate.primitives.limits import KEY_BYTES_MAX
-from quorate.router.blocking.handles import Client
+from quorate.primitives.wire.limits import KEY_BYTES_MAX
+from quorate.router.blocking.handles_generated import Client
 
 SECONDS_MIN: Final = 1.0
 """A task that is due sooner is not noted."""

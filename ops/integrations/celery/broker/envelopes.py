@@ -13,7 +13,7 @@ from kombu.utils.json import dumps, loads
 from quorate.ops.integrations.parts import BYTES_MAX, is_reference
 from quorate.ops.integrations.settings import SECONDS_MAX, time_to_live
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 
 PRIORITY_MAX: Final = 255
 REVOKE_SECONDS: Final = 60.0

@@ -19,8 +19,8 @@ from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logg
 from quorate.ops.integrations.celery.broker.envelopes import Envelope, shorter
 from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.celery.broker.topology import Topology, matches
-from quorate.primitives.watch import Event
-from quorate.router.blocking.handles import Client, Log
+from quorate.primitives.handles.watch import Event
+from quorate.router.blocking.handles_generated import Client, Log
 from quorate.router.blocking.remote import Watch
 
 LENGTH_MAX: Final = 10_000

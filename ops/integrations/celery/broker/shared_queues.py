@@ -16,7 +16,7 @@ from quorate.ops.integrations.celery.broker.inbox import Inbox
 from quorate.ops.integrations.outages import TRANSIENT
 from quorate.ops.integrations.parts import Parts
 from quorate.primitives.errors import ClientClosed, Deleted, QuorateError, SessionLost
-from quorate.router.blocking.handles import Client, Task, WorkQueue
+from quorate.router.blocking.handles_generated import Client, Task, WorkQueue
 from quorate.router.blocking.waits import reached
 
 BATCH_MAX: Final = 100

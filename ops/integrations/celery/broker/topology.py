@@ -29,8 +29,8 @@ from amqp.exceptions import NotFound, PreconditionFailed
 from quorate.ops.integrations.celery.broker.calls import logger, persist
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.chores import Chore
-from quorate.primitives.together import full_name
-from quorate.router.blocking.handles import Client, Log, WorkQueue
+from quorate.primitives.wire.together import full_name
+from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
 
 EXCHANGE_TYPES: Final = ("direct", "topic", "fanout")
 UNDECLARED_SECONDS: Final = 86_400.0

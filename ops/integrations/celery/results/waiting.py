@@ -12,8 +12,8 @@ from typing import Any, Final, Self
 
 from quorate.ops.integrations.celery.results.retries import is_transient, logger
 from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
-from quorate.primitives.watch import Event
-from quorate.router.blocking.handles import Client, Map
+from quorate.primitives.handles.watch import Event
+from quorate.router.blocking.handles_generated import Client, Map
 from quorate.router.blocking.remote import Watch
 
 PAUSE_SECONDS: Final = 0.5

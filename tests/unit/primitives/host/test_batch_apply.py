@@ -6,31 +6,31 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.counter_machine import CounterMachine
-from quorate.primitives.counter_machine import Op as CounterOp
-from quorate.primitives.counter_machine import QueryOp as CounterQuery
 from quorate.primitives.errors import Code
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.ids import GROUP_SLOT, PrimitiveId, Revision, SlotId
-from quorate.primitives.limits import (
+from quorate.primitives.types.counter.machine import CounterMachine
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.counter.machine import QueryOp as CounterQuery
+from quorate.primitives.types.lock.machine import LockMachine
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.lock.machine import QueryOp as LockQuery
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.types.map.machine import QueryOp as MapAsk
+from quorate.primitives.types.queue.handle import Op as QueueOp
+from quorate.primitives.types.queue.handle import QueryOp as QueueAsk
+from quorate.primitives.types.queue.handle import QueueMachine
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import (
     ANSWERS_STORED_MAX,
     BATCH_ANSWER_BYTES_MAX,
     BATCH_COMMANDS_MAX,
     CLIENT_FRAME_BYTES_MAX,
     VALUE_BYTES_MAX,
 )
-from quorate.primitives.lock_machine import LockMachine
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.lock_machine import QueryOp as LockQuery
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.map_machine import Op as MapOp
-from quorate.primitives.map_machine import QueryOp as MapAsk
-from quorate.primitives.queue import Op as QueueOp
-from quorate.primitives.queue import QueryOp as QueueAsk
-from quorate.primitives.queue import QueueMachine
-from quorate.primitives.records import Answer, decode_answer, encode_answer, encode_batch_ok
-from quorate.router.frames import encode_answers
+from quorate.primitives.wire.records import Answer, decode_answer, encode_answer, encode_batch_ok
+from quorate.router.wire.frames import encode_answers
 from tests.helpers.local_group import EPOCH, Group, Session, answers_of, create
 
 PREVIOUS = 8

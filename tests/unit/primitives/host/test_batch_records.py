@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import Code, ProtocolError, TooLarge
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.limits import ARGUMENT_BYTES_MAX, BATCH_COMMANDS_MAX
-from quorate.primitives.records import (
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, BATCH_COMMANDS_MAX
+from quorate.primitives.wire.records import (
     COMMAND_HEADER,
     BadRecord,
     Command,
@@ -31,7 +31,7 @@ from quorate.primitives.records import (
     encode_command,
     join_batch,
 )
-from quorate.router.frames import HEADER_BYTES, AnswerReader, encode_answers
+from quorate.router.wire.frames import HEADER_BYTES, AnswerReader, encode_answers
 
 ID = b"i" * 16
 PRIMITIVE = PrimitiveId(SlotId(7), Revision(1 << 62))

@@ -5,10 +5,11 @@ from __future__ import annotations
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.layout import HostTable, host_prefix
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
 from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_ENTRIES
-from quorate.primitives.map import Map
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     Marker,
     Open,
     decode_entry,
@@ -17,7 +18,6 @@ from quorate.primitives.records import (
     encode_open,
     time_of_entry,
 )
-from quorate.primitives.registry import machines
 from quorate.shards.system.records import level_record
 from tests.helpers.local_group import MemoryRows
 from tests.unit.primitives.host.test_moves_applied import hand_over

@@ -10,17 +10,17 @@ import pytest
 from cbor2 import dumps
 
 from quorate.bench.micro.steps import GROUP, SESSION_ID, SLOT, SingleNode
-from quorate.primitives import map_machine as mapops
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.list import List
-from quorate.primitives.list_machine import Op, QueryOp
-from quorate.primitives.map import Map
-from quorate.primitives.records import CommandBatch, Query, decode_answer, encode_batch, encode_query
-from quorate.primitives.value import Value
-from quorate.primitives.value_machine import Op as ValueOp
-from quorate.router.frames import HEADER_BYTES, FrameKind, encode_requests
+from quorate.primitives.types.list.handle import List
+from quorate.primitives.types.list.machine import Op, QueryOp
+from quorate.primitives.types.map import machine as mapops
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.types.value.handle import Value
+from quorate.primitives.types.value.machine import Op as ValueOp
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.records import CommandBatch, Query, decode_answer, encode_batch, encode_query
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_requests
 from quorate.shards.group import expected_values as comparing
 
 HELD: Any = {"name": "x", "at": {"y": 1, "x": 2}, "age": 3}

@@ -6,18 +6,21 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives import election_machine, lock_machine, map_machine, read_write_lock_machine
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.draining import CHECK_MS, TIMEOUTS_WAITED
 from quorate.primitives.host.idling import NAMES_A_SLICE
 from quorate.primitives.host.levels import Levels
-from quorate.primitives.ids import CATALOG_ID, GroupId, PrimitiveId
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.limits import HISTORY_AGE_MS, LOCK_IDLE_MS, LOOK_MS
-from quorate.primitives.records import U64, Answer, Marker, SessionOp, Type, encode_entry, encode_marker
+from quorate.primitives.types.election import machine as election_machine
+from quorate.primitives.types.lock import machine as lock_machine
+from quorate.primitives.types.map import machine as map_machine
+from quorate.primitives.types.read_write_lock import machine as read_write_lock_machine
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, PrimitiveId
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, LOCK_IDLE_MS, LOOK_MS
+from quorate.primitives.wire.records import U64, Answer, Marker, SessionOp, Type, encode_entry, encode_marker
 from tests.helpers.local_group import EPOCH, SLOTS_HERE, Group, Session, create
 
 LOCK, MAP = lock_machine.LockMachine.TYPE, map_machine.MapMachine.TYPE

@@ -11,12 +11,12 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId
 from quorate.primitives.levels import LEVEL_OF_HOLDS
-from quorate.primitives.lock_machine import LockMachine
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.lock_machine import QueryOp as LockQuery
-from quorate.primitives.records import (
+from quorate.primitives.types.lock.machine import LockMachine
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.lock.machine import QueryOp as LockQuery
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
+from quorate.primitives.wire.records import (
     FOLLOWS_MOVES,
     Answer,
     Close,

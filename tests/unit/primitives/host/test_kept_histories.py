@@ -10,9 +10,9 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.history import EVENT_ID, EVENT_OVERHEAD_BYTES, history_prefix, read_event
 from quorate.primitives.host.layout import HOST_TARGET, TARGET, HostTable, host_prefix
-from quorate.primitives.ids import GROUP_SLOT
-from quorate.primitives.machine import OK, Context, Machine, Result
-from quorate.primitives.records import U64
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result
+from quorate.primitives.wire.ids import GROUP_SLOT
+from quorate.primitives.wire.records import U64
 from tests.helpers.local_group import SLOT, small_group
 
 SLICE = 10

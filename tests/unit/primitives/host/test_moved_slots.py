@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
-from quorate.primitives.records import SessionOp, Type
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.records import SessionOp, Type
 from tests.helpers.moving_groups import Client, Seen, World
 
 MAP, COUNTER, LOCK, VALUE, SET, QUEUE, ELECTION, LIST = range(16, 24)

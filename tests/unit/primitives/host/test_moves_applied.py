@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.layout import HostTable, host_prefix
-from quorate.primitives.host.moves import FOLLOWS, FROZEN
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId
-from quorate.primitives.records import (
+from quorate.primitives.host.moving.moves import FOLLOWS, FROZEN
+from quorate.primitives.registry import machines
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId
+from quorate.primitives.wire.records import (
     Close,
     Command,
     Expire,
@@ -35,7 +36,6 @@ from quorate.primitives.records import (
     encode_register,
     encode_slots,
 )
-from quorate.primitives.registry import machines
 from tests.helpers.local_group import MemoryRows
 from tests.helpers.moving_groups import Moving, World
 

@@ -10,9 +10,9 @@ import pytest
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.host.applier import INCARNATION_SHIFT, Applier, ApplierLimits
 from quorate.primitives.host.layout import INTERNAL_ID, HostTable, host_prefix
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.machine import OK, Context, Machine, Result, View
-from quorate.primitives.records import (
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     U64,
     BadRecord,
     Internal,

@@ -8,9 +8,10 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, Found, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId, SlotId
-from quorate.primitives.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX
-from quorate.primitives.records import (
+from quorate.primitives.registry import TYPES, handle, machines, names
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, SlotId
+from quorate.primitives.wire.limits import PARTITIONS_DEFAULT, PARTITIONS_MAX
+from quorate.primitives.wire.records import (
     Answer,
     Delete,
     FinishDeletion,
@@ -18,7 +19,6 @@ from quorate.primitives.records import (
     encode_delete,
     encode_finish_deletion,
 )
-from quorate.primitives.registry import TYPES, handle, machines, names
 from tests.helpers.local_group import SLOT, Client, Group, small_group
 from tests.helpers.probe import Op, Probe
 

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.deduplication import DeduplicationTable, Target, decode_dedup
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.records import encode_answer
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import encode_answer
 from tests.helpers.local_group import MemoryRows
 
 LONG = b"long" * 20

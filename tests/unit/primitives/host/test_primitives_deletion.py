@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.codec import encode_key
-from quorate.primitives.counter import Counter
-from quorate.primitives.election import Election
 from quorate.primitives.errors import Code
-from quorate.primitives.events import EventKind
 from quorate.primitives.host.catalog import DELETING_WAITERS_MAX, CatalogOp, decode_found, decode_listed
 from quorate.primitives.host.deleting import RETRY_MS
 from quorate.primitives.host.layout import HOST_ID, TARGET, HostTable, host_prefix
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
-from quorate.primitives.lock import Lock
-from quorate.primitives.map import Map
-from quorate.primitives.records import (
+from quorate.primitives.types.counter.handle import Counter
+from quorate.primitives.types.election.handle import Election
+from quorate.primitives.types.lock.handle import Lock
+from quorate.primitives.types.map.handle import Map
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     Answer,
     Delete,
     FinishDeletion,

@@ -8,13 +8,14 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.primitives.counter_machine import CounterMachine, QueryOp
-from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applied, ApplierLimits
 from quorate.primitives.host.history import HistoryLimits
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.types.counter.machine import CounterMachine, QueryOp
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId
+from quorate.primitives.wire.records import (
     Answer,
     EndSession,
     Expire,
@@ -29,7 +30,6 @@ from quorate.primitives.records import (
     encode_fire,
     encode_register,
 )
-from quorate.primitives.registry import machines
 from tests.helpers.local_group import Client, Group, small_group
 from tests.helpers.probe import Op, Probe
 

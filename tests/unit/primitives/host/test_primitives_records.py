@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.limits import ARGUMENT_BYTES_MAX
-from quorate.primitives.records import (
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX
+from quorate.primitives.wire.records import (
     BadRecord,
     Command,
     EndSession,

@@ -10,9 +10,9 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.layout import HostTable, host_prefix
 from quorate.primitives.host.sessions import SESSION_FORMER_KEPT_MS
-from quorate.primitives.ids import GROUP_SLOT, PrimitiveId
-from quorate.primitives.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
-from quorate.primitives.records import Answer, Expire, Register, encode_expire, encode_register
+from quorate.primitives.wire.ids import GROUP_SLOT, PrimitiveId
+from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
+from quorate.primitives.wire.records import Answer, Expire, Register, encode_expire, encode_register
 from tests.helpers.local_group import SLOT, Client, Group, small_group
 from tests.helpers.probe import Op, Probe, probed
 

@@ -12,8 +12,8 @@ from sortedcontainers import SortedDict
 from quorate.primitives.host.history import HISTORY_LIMITS, Histories, History
 from quorate.primitives.host.layout import after, table_prefix
 from quorate.primitives.host.tables import Tables
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.machine import RowsExceeded
+from quorate.primitives.replicated.machine import RowsExceeded
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
 from tests.helpers.local_group import MemoryRows
 
 PREFIX = table_prefix(1, PrimitiveId(SlotId(1), Revision(1)), 0, 0xFF)

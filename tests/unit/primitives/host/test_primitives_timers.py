@@ -10,9 +10,9 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import ROWS_A_FIRE_MAX, ApplierLimits
 from quorate.primitives.host.history import AGE_SLACK_MS, TRIM_EVENTS, HistoryLimits
-from quorate.primitives.ids import PrimitiveId
-from quorate.primitives.machine import Context
-from quorate.primitives.records import Fire, encode_fire
+from quorate.primitives.replicated.machine import Context
+from quorate.primitives.wire.ids import PrimitiveId
+from quorate.primitives.wire.records import Fire, encode_fire
 from tests.helpers.local_group import SLOT, Client, Group, small_group
 from tests.helpers.probe import Op, Probe, code_of, events, probed
 

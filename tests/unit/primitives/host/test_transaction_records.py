@@ -11,9 +11,9 @@ from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.layout import HostTable
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import CATALOG_ID
-from quorate.primitives.records import Answer, BadRecord, Type
-from quorate.primitives.transaction_records import (
+from quorate.primitives.wire.ids import CATALOG_ID
+from quorate.primitives.wire.records import Answer, BadRecord, Type
+from quorate.primitives.wire.transaction_records import (
     CALLS_MAX,
     FAILURE,
     Part,

@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import pytest
 
-from quorate.primitives.codec import decode_value
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_listed
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
-from quorate.primitives.records import (
+from quorate.primitives.wire.codec import decode_value
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     Query,
     Read,
     Register,
@@ -25,20 +25,12 @@ from quorate.primitives.records import (
     encode_query,
     encode_register,
 )
-from quorate.primitives.transaction_records import Part, PartKind, encode_parts
-from quorate.router.connection import TRANSITIONS, Role, State
-from quorate.router.frames import (
-    HEADER_BYTES,
-    KIND_NAMES,
-    FrameKind,
-    decode_control,
-)
-from quorate.router.watchframes import FROM_NOW, WatchRequest, encode_watch
+from quorate.primitives.wire.transaction_records import Part, PartKind, encode_parts
+from quorate.router.wire.connection import TRANSITIONS, Role, State
+from quorate.router.wire.frames import HEADER_BYTES, KIND_NAMES, FrameKind, decode_control
+from quorate.router.wire.watchframes import FROM_NOW, WatchRequest, encode_watch
 from quorate.shards.system.access import ANY_TYPE, Grant, Right
-from quorate.shards.system.records import (
-    role_record,
-    user_record,
-)
+from quorate.shards.system.records import role_record, user_record
 from tests.fuzz.asking import GROUP, ID
 from tests.helpers.users_stage import (
     ADMIN,

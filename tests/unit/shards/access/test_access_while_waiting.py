@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives import map_machine as mapops
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_found
-from quorate.primitives.ids import GroupId, PrimitiveId, SlotId
-from quorate.primitives.records import decode_answer, encode_command
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
+from quorate.primitives.types.map import machine as mapops
+from quorate.primitives.wire.ids import GroupId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import decode_answer, encode_command
 from quorate.router.slots import slot_of_partition
-from quorate.router.watchframes import FROM_NOW, WatchRequest, encode_watch
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
+from quorate.router.wire.watchframes import FROM_NOW, WatchRequest, encode_watch
 from quorate.shards.engine.engine import Engine
 from quorate.shards.ports.requests import NodePart, Origin
 from quorate.shards.system.records import revoke_record, role_record, token_record, user_record

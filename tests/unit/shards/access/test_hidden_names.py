@@ -9,8 +9,8 @@ import pytest
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_listed
 from quorate.primitives.host.requests import NAMES
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId
-from quorate.primitives.records import Answer, Query, Read, Type, encode_query
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, GroupId, SlotId
+from quorate.primitives.wire.records import Answer, Query, Read, Type, encode_query
 from quorate.shards.system.access import Grant, Right
 from quorate.shards.system.records import role_record, user_record
 from tests.fuzz.asking import GROUP

@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import decode_value, encode_value, pack, unpack
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import encode_answer
+from quorate.primitives.wire.codec import decode_value, encode_value, pack, unpack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import encode_answer
 from quorate.raftgroup.types import Index, Role, Term
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_control
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control
 from quorate.shards.access.audit import Caller
 from quorate.shards.access.guard import Guard
 from quorate.shards.admin.admin import REQUESTS_A_TICK_MAX, Administration

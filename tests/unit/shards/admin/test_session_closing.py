@@ -6,8 +6,9 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import GroupId
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.wire.ids import GroupId
+from quorate.primitives.wire.records import (
     Close,
     Register,
     decode_answer,
@@ -15,7 +16,6 @@ from quorate.primitives.records import (
     encode_entry,
     encode_register,
 )
-from quorate.primitives.registry import machines
 from quorate.raftgroup.types import Entry, EntryKind, Index, Term
 from quorate.shards.group.leases import LeaderLeases
 from quorate.shards.group.linearizable_reads import LeaseCheck

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from quorate.primitives.codec import decode_value
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SYSTEM_GROUP, GroupId, NodeId
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
+from quorate.primitives.wire.codec import decode_value
+from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.system.records import member_record, setting_record
 from quorate.shards.system.state import NodeState, ReplicaRole
 from tests.helpers.by_members import Growing

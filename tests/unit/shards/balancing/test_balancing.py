@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.ring import rebalance
 from quorate.router.shardmap import NodeInfo, ShardMap

@@ -8,8 +8,8 @@ from collections import Counter
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import Internal, decode_record
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import Internal, decode_record
 from quorate.shards.balancing.slots import EVEN, SlotPlanner
 from quorate.shards.system.machine import SystemMachine
 from quorate.shards.system.records import (

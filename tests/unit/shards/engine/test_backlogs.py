@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.ports.settings import EngineSettings
 from tests.helpers.by_snapshot import GROUP, Engines
 

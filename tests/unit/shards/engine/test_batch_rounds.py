@@ -10,10 +10,10 @@ import pytest
 
 from quorate.bench.micro.steps import GROUP, SingleNode
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import NodeId, PrimitiveId
-from quorate.primitives.limits import BATCH_COMMANDS_MAX
-from quorate.primitives.lock_machine import LockMachine, Op
-from quorate.primitives.records import (
+from quorate.primitives.types.lock.machine import LockMachine, Op
+from quorate.primitives.wire.ids import NodeId, PrimitiveId
+from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
+from quorate.primitives.wire.records import (
     CommandBatch,
     Kind,
     Register,
@@ -26,7 +26,7 @@ from quorate.primitives.records import (
     encode_batch_answer,
     encode_register,
 )
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from quorate.shards.group.proposals import ENTRY_BYTES_MAX, ENTRY_COMMANDS_MAX, Proposals, Waiters
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.effects import Effects

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.counter_machine import CounterMachine
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, lookup_query
-from quorate.primitives.ids import CATALOG_ID, GroupId, NodeId
-from quorate.primitives.records import Command, Register, Type, encode_command, encode_register
+from quorate.primitives.types.counter.machine import CounterMachine
+from quorate.primitives.wire.ids import CATALOG_ID, GroupId, NodeId
+from quorate.primitives.wire.records import Command, Register, Type, encode_command, encode_register
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.engine import Engine
 from quorate.shards.ports.requests import NodePart, Origin

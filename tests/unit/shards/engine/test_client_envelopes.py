@@ -10,10 +10,10 @@ import pytest
 from quorate.bench.world.disk import Disk, SimStore
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import lookup_query
-from quorate.primitives.ids import SYSTEM_GROUP, NodeId, SlotId
-from quorate.primitives.records import decode_answer, encode_query
-from quorate.router.frames import FrameKind, decode_answers, encode_control, encode_requests
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId, SlotId
+from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.router.shardmap import NodeInfo
+from quorate.router.wire.frames import FrameKind, decode_answers, encode_control, encode_requests
 from quorate.shards.access.audit import Caller
 from quorate.shards.engine.engine import Engine
 from quorate.shards.ports.settings import EngineSettings

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from quorate.bench.world.disk import MemoryNotes
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.flushes import Flushes
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.store.log_times import LogTimes

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import lookup_id_query
-from quorate.primitives.ids import NodeId
-from quorate.primitives.records import decode_answer, encode_query
+from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.records import decode_answer, encode_query
 from quorate.raftgroup.types import Config, Index, Message, MessageKind
 from quorate.shards.engine.engine import Engine
 from quorate.shards.messages.wire import SectionKind, encode_read_reply, sections

@@ -9,16 +9,16 @@ import trio
 from structlog.testing import capture_logs
 from trio.testing import wait_all_tasks_blocked
 
-from quorate.primitives.etcd_steps import Refusal
+from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.grpc.connection import CROWDED_BYTES, CROWDED_CALLS, UNSENT_BYTES_MAX, Call
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.lanes import WIDE_PLACES
-from quorate.shards.etcd.link import SLICE_BYTES, Link
-from quorate.shards.etcd.messages import decode, encode
 from quorate.shards.etcd.methods import UNREAD_BYTES_MAX, Exchange
-from quorate.shards.etcd.weights import ANY, PARTS_MAX, Weight, check_parts
+from quorate.shards.etcd.serving.lanes import WIDE_PLACES
+from quorate.shards.etcd.serving.link import SLICE_BYTES, Link
+from quorate.shards.etcd.wire.messages import decode, encode
+from quorate.shards.etcd.wire.weights import ANY, PARTS_MAX, Weight, check_parts
 from tests.helpers.etcd_port import Dialed, serving
 from tests.helpers.grpcclient import GrpcClient
 

@@ -7,9 +7,9 @@ from trio.testing import MockClock
 
 from quorate.shards.etcd import crowd
 from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.candidates import Lines, Observer
-from quorate.shards.etcd.messages import decode
-from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS
+from quorate.shards.etcd.services.candidates import Lines, Observer
+from quorate.shards.etcd.wire.messages import decode
+from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS
 from tests.helpers.etcd_stage import Client, Stage, settle, staged
 
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.types.etcd.wire import (
     HEAD,
     PAGE,
     EtcdPage,
@@ -20,8 +20,8 @@ from quorate.primitives.etcd_steps import (
     encode_transaction,
 )
 from quorate.shards.etcd.direct import entries_of, read_put, read_range
-from quorate.shards.etcd.messages import Malformed, decode, encode
-from quorate.shards.etcd.translation import encode_entries, put_of, range_of
+from quorate.shards.etcd.wire.messages import Malformed, decode, encode
+from quorate.shards.etcd.wire.translation import encode_entries, put_of, range_of
 
 KEYS = some.binary(max_size=200)
 VALUES = some.sampled_from([b"", b"x", bytes(127), bytes(128), bytes(70_000)])

@@ -8,11 +8,12 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.primitives.etcd_steps import Refusal
-from quorate.shards.etcd import backlog, crowd, feed, watches
-from quorate.shards.etcd.refusals import TOO_MANY_REQUESTS
-from quorate.shards.etcd.slices import SLICE_STEPS
-from quorate.shards.etcd.spans import Spans
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.shards.etcd import crowd
+from quorate.shards.etcd.watching import backlog, feed, watches
+from quorate.shards.etcd.watching.slices import SLICE_STEPS
+from quorate.shards.etcd.watching.spans import Spans
+from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS
 from tests.helpers.etcd_stage import PROGRESS_S, settle, staged
 
 LARGE = bytes(1_200_000)
@@ -44,7 +45,7 @@ async def test_each_watch_gets_its_events_once_and_in_order_or_is_truly_compacte
     monkeypatch.setattr(backlog, "UNREAD_BYTES_MAX", 100)
     monkeypatch.setattr(backlog, "BACKLOG_BYTES_MAX", 2000)
     monkeypatch.setattr(feed, "RECENT_BYTES_MAX", 3000)
-    monkeypatch.setattr("quorate.shards.etcd.slices.SLICE_STEPS", 4)
+    monkeypatch.setattr("quorate.shards.etcd.watching.slices.SLICE_STEPS", 4)
     random, names = Random(seed), keys(12)
     async with staged() as stage:
         space, clients = stage.space, [stage.client() for _ in range(3)]

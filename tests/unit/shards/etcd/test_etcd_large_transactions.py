@@ -10,11 +10,14 @@ import trio
 import trio.testing
 
 from quorate.bench.checker.models.etcd import Space
-from quorate.primitives import etcd_entries, etcd_reading, etcd_transactions
 from quorate.primitives.errors import OutcomeUnknown, Overloaded, UpgradeNeeded
-from quorate.primitives.etcd_machine import Op, QueryOp
-from quorate.primitives.etcd_revisions import GRACE_MS
-from quorate.primitives.etcd_steps import (
+from quorate.primitives.replicated.versions import REMOVALS_MAX
+from quorate.primitives.types.etcd import handle_reading as etcd_reading
+from quorate.primitives.types.etcd import machine_entries as etcd_entries
+from quorate.primitives.types.etcd import machine_transactions as etcd_transactions
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.machine_revisions import GRACE_MS
+from quorate.primitives.types.etcd.wire import (
     LARGE_WIDTH_MAX,
     EtcdCheck,
     EtcdDelete,
@@ -28,14 +31,15 @@ from quorate.primitives.etcd_steps import (
     Refused,
     has_changed,
 )
-from quorate.primitives.kv_versions import REMOVALS_MAX
-from quorate.primitives.records import Answer
-from quorate.shards.etcd import answers, keys, space
+from quorate.primitives.wire.records import Answer
+from quorate.shards.etcd import space
 from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.changes import Batch, Revision
-from quorate.shards.etcd.cursors import Cursor, Follower
-from quorate.shards.etcd.messages import decode, encode
-from quorate.shards.etcd.slices import Slices
+from quorate.shards.etcd.services import keys
+from quorate.shards.etcd.watching.changes import Batch, Revision
+from quorate.shards.etcd.watching.cursors import Cursor, Follower
+from quorate.shards.etcd.watching.slices import Slices
+from quorate.shards.etcd.wire import answers
+from quorate.shards.etcd.wire.messages import decode, encode
 from tests.helpers.space_port import SpacePort
 
 ALL = b"\0"

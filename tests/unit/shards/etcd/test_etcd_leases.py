@@ -13,11 +13,11 @@ import trio
 import quorate
 from quorate.bench.etcd_api.requests import fields_of
 from quorate.primitives.errors import Overloaded
-from quorate.primitives.etcd_leases import KEYS_MAX
-from quorate.primitives.limits import PAGE_ROWS_MAX
-from quorate.shards.etcd.messages import Fields, encode
-from quorate.shards.etcd.refusals import NO_SPACE
+from quorate.primitives.types.etcd.machine_leases import KEYS_MAX
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
 from quorate.shards.etcd.space import KeySpace
+from quorate.shards.etcd.wire.messages import Fields, encode
+from quorate.shards.etcd.wire.refusals import NO_SPACE
 from quorate.shards.node import quotas, upkeep
 from tests.helpers.devprocess import free_port
 from tests.helpers.etcd_client import EtcdClient, Refused

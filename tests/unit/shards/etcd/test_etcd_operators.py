@@ -25,8 +25,9 @@ from quorate.ops.backups.streaming import stream_backup
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.ops.nodes.new_tokens import new_token
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd import compaction, gateway
-from quorate.shards.etcd.messages import decode, encode
+from quorate.shards.etcd import gateway
+from quorate.shards.etcd.services import compaction
+from quorate.shards.etcd.wire.messages import decode, encode
 from quorate.shards.node import upkeep
 from quorate.shards.offline.restoring import Wishes
 from quorate.shards.process.logs import log

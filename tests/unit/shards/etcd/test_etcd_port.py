@@ -11,10 +11,10 @@ import trio
 from structlog.testing import capture_logs
 
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
-from quorate.router.certificates import Credentials, Tls
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd import port as port_module
-from quorate.shards.etcd.link import UNREAD_BYTES_MAX
+from quorate.router.tls.certificates import Credentials, Tls
+from quorate.shards.etcd.serving import port as port_module
+from quorate.shards.etcd.serving.link import UNREAD_BYTES_MAX
 from tests.helpers.etcd_port import Dialed, Stage, serving
 from tests.helpers.grpcclient import GrpcClient, Reply
 

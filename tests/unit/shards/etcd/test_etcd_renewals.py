@@ -13,14 +13,14 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from quorate.primitives.errors import OutcomeUnknown, Overloaded, PermissionDenied
-from quorate.primitives.etcd_machine import RENEWED_MAX
-from quorate.primitives.records import U64
+from quorate.primitives.types.etcd.machine import RENEWED_MAX
+from quorate.primitives.wire.records import U64
 from quorate.router.grpc.status import Status
 from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.messages import decode, encode
-from quorate.shards.etcd.refusals import PERMISSION_DENIED, TIMED_OUT, failure_of
-from quorate.shards.etcd.renewals import BATCH_MAX, UNSENT_BYTES_MAX, Renewals
+from quorate.shards.etcd.services.renewals import BATCH_MAX, UNSENT_BYTES_MAX, Renewals
 from quorate.shards.etcd.space import REQUEST_S
+from quorate.shards.etcd.wire.messages import decode, encode
+from quorate.shards.etcd.wire.refusals import PERMISSION_DENIED, TIMED_OUT, failure_of
 
 REVISION, TTL_S, ENDED = 5, 9, 13
 

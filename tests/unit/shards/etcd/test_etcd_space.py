@@ -8,10 +8,13 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.primitives import etcd_counts, etcd_entries, etcd_reading, kv_versions
-from quorate.primitives.etcd_machine import Op, QueryOp
-from quorate.primitives.etcd_revisions import GRACE_MS, HOLD_MS
-from quorate.primitives.etcd_steps import EtcdFlag, EtcdRange, Refusal
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.types.etcd import handle_counts as etcd_counts
+from quorate.primitives.types.etcd import handle_reading as etcd_reading
+from quorate.primitives.types.etcd import machine_entries as etcd_entries
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.machine_revisions import GRACE_MS, HOLD_MS
+from quorate.primitives.types.etcd.wire import EtcdFlag, EtcdRange, Refusal
 from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.space import KeySpace, Member
 from tests.helpers.space_port import SpacePort

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.ids import NodeId
-from quorate.primitives.lock_machine import LockMachine
+from quorate.primitives.types.lock.machine import LockMachine
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.group.proposals import ROUTES_MAX, Waiters
 from quorate.shards.ports.requests import Origin
 

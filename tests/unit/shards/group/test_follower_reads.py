@@ -8,10 +8,10 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
-from quorate.primitives.ids import CATALOG_ID, NodeId, SlotId
-from quorate.primitives.records import Query, Read, Type, decode_answer, encode_query, is_follower_read
+from quorate.primitives.wire.ids import CATALOG_ID, NodeId, SlotId
+from quorate.primitives.wire.records import Query, Read, Type, decode_answer, encode_query, is_follower_read
 from quorate.raftgroup.types import Index, Role
-from quorate.router.frames import HEADER_BYTES, decode_answers
+from quorate.router.wire.frames import HEADER_BYTES, decode_answers
 from quorate.shards.group.follower_reads import ROUND_MS, WAIT_MS, WAITING_MAX, FollowerReads, ReadDecision
 from quorate.shards.group.linearizable_reads import FreshnessCheck, LinearizableReads
 from quorate.shards.messages.wire import SectionKind, decode_read_ask, decode_read_reply, sections

@@ -10,11 +10,17 @@ import pytest
 from quorate.bench.world.disk import MemoryNotes
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import GROUP_SLOT, GroupId, NodeId
-from quorate.primitives.records import Register, decode_answer, encode_answer, encode_entry, encode_register
 from quorate.primitives.registry import machines
+from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
+from quorate.primitives.wire.records import (
+    Register,
+    decode_answer,
+    encode_answer,
+    encode_entry,
+    encode_register,
+)
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Role, Term
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, decode_control
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, decode_control
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.linearizable_reads import LeaseCheck
 from quorate.shards.messages.outbox import Outbox

@@ -6,13 +6,14 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives import etcd_machine, kv_machine
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, NodeId, PrimitiveId, SlotId
-from quorate.primitives.lease_grace import FINDING_MS, GRACE_MS_MAX, GRACES_MAX
 from quorate.primitives.levels import LEVEL, LEVEL_OF_LARGE_KEY_SPACES
-from quorate.primitives.records import (
+from quorate.primitives.replicated.lease_grace import FINDING_MS, GRACE_MS_MAX, GRACES_MAX
+from quorate.primitives.types.etcd import machine as etcd_machine
+from quorate.primitives.types.kv import machine as kv_machine
+from quorate.primitives.wire.ids import CATALOG_ID, NodeId, PrimitiveId, SlotId
+from quorate.primitives.wire.records import (
     U64,
     Answer,
     Command,

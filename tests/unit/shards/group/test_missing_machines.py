@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from quorate.bench.workloads.machine import Tally
-from quorate.primitives.codec import encode_value
 from quorate.primitives.errors import Code
-from quorate.primitives.machine_loading import CLASSES, machine_name
-from quorate.primitives.operations import Refused
-from quorate.primitives.own_machine import MachineMachine, Op, QueryOp
-from quorate.primitives.records import CommandBatch, encode_batch
+from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
+from quorate.primitives.types.machine.machine_loading import CLASSES, machine_name
+from quorate.primitives.wire.codec import encode_value
+from quorate.primitives.wire.operations import Refused
+from quorate.primitives.wire.records import CommandBatch, encode_batch
 from quorate.shards.group.admission import UNKNOWN, PartitionTable, check_batch, check_machine
 from tests.helpers.local_group import EPOCH, OnePrimitive
 

@@ -9,10 +9,10 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import Found, encode_found
-from quorate.primitives.ids import NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.lock_machine import LockMachine
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.records import Command, Open, encode_answer, encode_command
+from quorate.primitives.types.lock.machine import LockMachine
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.wire.ids import NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import Command, Open, encode_answer, encode_command
 from quorate.router.slots import holds, slot_of_partition
 from quorate.shards.group.groups import Groups
 from quorate.shards.group.intake import Intake

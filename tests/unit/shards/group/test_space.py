@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives import entries, etcd_machine, kv_machine, map_machine, multimap_machine, set_machine
-from quorate.primitives.codec import encode_key, encode_value
 from quorate.primitives.errors import Code
-from quorate.primitives.etcd_steps import EtcdDelete, EtcdPut, EtcdTransaction, encode_transaction
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.host.requests import NAMES, OPERATIONS
-from quorate.primitives.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
-from quorate.primitives.operations import Refused, Space
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.replicated import entries
+from quorate.primitives.types.etcd import machine as etcd_machine
+from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut, EtcdTransaction, encode_transaction
+from quorate.primitives.types.kv import machine as kv_machine
+from quorate.primitives.types.map import machine as map_machine
+from quorate.primitives.types.multimap import machine as multimap_machine
+from quorate.primitives.types.set import machine as set_machine
+from quorate.primitives.wire.codec import encode_key, encode_value
+from quorate.primitives.wire.ids import CATALOG_ID, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.operations import Refused, Space
+from quorate.primitives.wire.records import (
     Command,
     CommandBatch,
     SessionOp,
@@ -21,8 +27,7 @@ from quorate.primitives.records import (
     encode_batch,
     encode_command,
 )
-from quorate.primitives.registry import machines
-from quorate.primitives.transaction_records import Part, PartKind, encode_parts
+from quorate.primitives.wire.transaction_records import Part, PartKind, encode_parts
 from quorate.router.slots import slot_of_name
 from quorate.shards.group.admission import PartitionTable, check_batch, check_command
 from quorate.shards.system.quotas import Over

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 import quorate
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.engine.engine import Engine
 from quorate.shards.group.timers import ROWS_WANTED, TIMERS_AT_FIRST, TIMERS_MAX, TimerTurns, next_timer_limit
 from tests.helpers.waiting import GUARD_S

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.membership import encode_membership
 from quorate.raftgroup.types import EntryKind, Membership
 from tests.helpers.by_snapshot import GROUP, Engines

@@ -12,10 +12,20 @@ from quorate.primitives.host.applier import Applier
 from quorate.primitives.host.catalog import CatalogOp, create_arguments
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.requests import level_of_record
-from quorate.primitives.ids import CATALOG_ID, SYSTEM_GROUP, GroupId, NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.lock_machine import LockMachine
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.records import (
+from quorate.primitives.registry import machines
+from quorate.primitives.types.lock.machine import LockMachine
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.types.semaphore.machine import SemaphoreMachine
+from quorate.primitives.wire.ids import (
+    CATALOG_ID,
+    SYSTEM_GROUP,
+    GroupId,
+    NodeId,
+    PrimitiveId,
+    Revision,
+    SlotId,
+)
+from quorate.primitives.wire.records import (
     Command,
     Open,
     Register,
@@ -26,8 +36,6 @@ from quorate.primitives.records import (
     encode_open,
     encode_register,
 )
-from quorate.primitives.registry import machines
-from quorate.primitives.semaphore_machine import SemaphoreMachine
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.group.applying import Applying
 from quorate.shards.group.groups import Groups

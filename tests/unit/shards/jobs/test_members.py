@@ -7,8 +7,8 @@ import pytest
 
 from quorate.bench.world.disk import SimBatch
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SYSTEM_GROUP, NodeId
-from quorate.primitives.records import Register, encode_register
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.wire.records import Register, encode_register
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Role, Term
 from quorate.shards.jobs.member_steps import is_as_placed, next_membership
 from quorate.shards.messages.wire import encode_raft

@@ -6,13 +6,13 @@ from itertools import pairwise
 
 import pytest
 
-from quorate.primitives.counter_machine import Op as CounterOp
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, decode_listed
-from quorate.primitives.ids import CATALOG_ID, GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
-from quorate.primitives.lock_machine import Op as LockOp
-from quorate.primitives.records import Answer, Close, Query, Read, Type, encode_close, encode_query
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
+from quorate.primitives.types.counter.machine import Op as CounterOp
+from quorate.primitives.types.lock.machine import Op as LockOp
+from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import Answer, Close, Query, Read, Type, encode_close, encode_query
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.system.placement import Placement
 from tests.helpers.by_moves import A, B, Counting, Filling, Locking, Stage
 

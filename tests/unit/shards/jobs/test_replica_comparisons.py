@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from quorate.bench.world.disk import SimBatch
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.shards.jobs import replica_comparisons as replicas
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.system.levels import Levels

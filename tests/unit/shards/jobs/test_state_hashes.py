@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import decode_value, pack
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.records import encode_answer
+from quorate.primitives.wire.codec import decode_value, pack
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.records import encode_answer
 from quorate.shards.admin.status import encode_status
 from quorate.shards.group.hashing import StateHash
 from quorate.shards.jobs.state_hashes import WAITING_MAX, StateHashes

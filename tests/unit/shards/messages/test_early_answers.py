@@ -8,10 +8,10 @@ import pytest
 
 from quorate.bench.micro.rounds import NODES, ThreeNodes
 from quorate.bench.micro.steps import GROUP, SLOT, SingleNode
-from quorate.primitives.ids import GroupId
-from quorate.primitives.map_machine import MapMachine
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
-from quorate.router.watchframes import FROM_NOW, WatchRequest, encode_watch
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.wire.ids import GroupId
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
+from quorate.router.wire.watchframes import FROM_NOW, WatchRequest, encode_watch
 from quorate.shards.access.audit import Caller
 from quorate.shards.ports.effects import Effects
 

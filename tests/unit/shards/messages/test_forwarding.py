@@ -9,9 +9,9 @@ import pytest
 from quorate.bench.micro.names import name_in
 from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
-from quorate.primitives.ids import CATALOG_ID, NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.lock_machine import LockMachine, Op
-from quorate.primitives.records import (
+from quorate.primitives.types.lock.machine import LockMachine, Op
+from quorate.primitives.wire.ids import CATALOG_ID, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import (
     Answer,
     Command,
     Register,
@@ -20,7 +20,7 @@ from quorate.primitives.records import (
     encode_command,
     encode_register,
 )
-from quorate.router.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_answers, encode_requests
 from quorate.shards.messages.forwarding import CONNECTION_BITS, Forwarding
 from tests.helpers.by_snapshot import GROUP, Engines
 

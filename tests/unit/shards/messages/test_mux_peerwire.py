@@ -11,9 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.primitives.errors import InvariantViolation, ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
-from quorate.primitives.limits import PEER_FRAME_BYTES_MAX
-from quorate.primitives.records import encode_answer
+from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.primitives.wire.records import encode_answer
 from quorate.raftgroup.types import Entry, EntryKind, Index, Message, MessageKind, ReplicaId, Term
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.messages.wire import (

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import NodeId
-from quorate.primitives.records import encode_answer
+from quorate.primitives.wire.ids import NodeId
+from quorate.primitives.wire.records import encode_answer
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.requests import Origin
 

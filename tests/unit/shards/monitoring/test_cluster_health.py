@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.commands.condition import title
-from quorate.ops.commands.status import check_leaders, check_replicas
-from quorate.ops.exits import UNAVAILABLE, Failure
+from quorate.ops.cli.exits import UNAVAILABLE, Failure
+from quorate.ops.commands.cluster.condition import title
+from quorate.ops.commands.cluster.status import check_leaders, check_replicas
 from quorate.shards.monitoring.dashboard.health import Reason, reasons
 from quorate.shards.monitoring.dashboard.overview import Overview
 

@@ -18,10 +18,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
 import quorate
-from quorate.ops.commands.support_bundle import support_bundle
-from quorate.ops.common import Common
+from quorate.ops.cli.common import Common
+from quorate.ops.commands.tools.support_bundle import support_bundle
 from quorate.ops.nodes.issuing import create_ca, create_node
-from quorate.router.certificates import Credentials
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.monitoring import http_port
 from quorate.shards.monitoring.http_port import HttpPort
 from quorate.shards.monitoring.measured import MeasuredNode

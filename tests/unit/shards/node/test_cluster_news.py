@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SYSTEM_GROUP, NodeId
 from quorate.primitives.levels import LEVEL_OF_ACCESS
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.shards.node.cluster_news import QUESTION
 from quorate.shards.system.records import level_record, switch_record
 from quorate.shards.system.state import SYSTEM_VOTERS_MAX

@@ -11,7 +11,7 @@ import anyio
 import pytest
 
 import quorate
-from quorate.primitives.limits import REQUEST_BYTES_MAX
+from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.ports.store import StoreFailed
 from quorate.shards.store.rocks import RocksStore

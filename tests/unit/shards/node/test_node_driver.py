@@ -9,8 +9,8 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.primitives.ids import NodeId
-from quorate.router.poller import SystemPoller
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.links.poller import SystemPoller
 from quorate.shards.node.driver import HOLD_MS, DirectWait, Driver, Waker
 from quorate.shards.ports.effects import Effects
 from quorate.shards.ports.store import StoreFailed

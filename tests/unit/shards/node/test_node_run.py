@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 import trio
 
-from quorate.primitives.codec import unpack
-from quorate.primitives.ids import NodeId
-from quorate.router.connection import decode_welcome, encode_hello
-from quorate.router.frames import FrameKind, encode_control
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import NodeId
 from quorate.router.shardmap import ShardMap
+from quorate.router.wire.connection import decode_welcome, encode_hello
+from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.engine.engine import Engine
 from quorate.shards.node.node import run_node
 from quorate.shards.ports.settings import EngineSettings

@@ -16,11 +16,13 @@ import trio.testing
 from argon2 import PasswordHasher
 
 from quorate.ops.nodes.new_tokens import new_token
-from quorate.primitives.codec import pack
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import SLOTS, NodeId
-from quorate.primitives.limits import CLIENT_FRAME_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
-from quorate.router.connection import (
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import SLOTS, NodeId
+from quorate.primitives.wire.limits import CLIENT_FRAME_BYTES_MAX, UNAUTHENTICATED_FRAME_BYTES_MAX
+from quorate.router.links.poller import SystemPoller
+from quorate.router.shardmap import ShardMap
+from quorate.router.wire.connection import (
     CAPABILITIES,
     Capabilities,
     Negotiated,
@@ -30,7 +32,7 @@ from quorate.router.connection import (
     decode_welcome,
     encode_hello,
 )
-from quorate.router.frames import (
+from quorate.router.wire.frames import (
     VERSION,
     FrameKind,
     encode_answers,
@@ -38,8 +40,6 @@ from quorate.router.frames import (
     encode_frame,
     encode_requests,
 )
-from quorate.router.poller import SystemPoller
-from quorate.router.shardmap import ShardMap
 from quorate.shards.access.audit import Audit, Caller, NoAudit
 from quorate.shards.node import server as serving_clients
 from quorate.shards.node.server import NO_NEWS, UNREAD_BYTES_MAX, ClientServer

@@ -15,7 +15,7 @@ import trio
 
 import quorate
 from quorate.router.client.client import attach
-from quorate.router.link import ByteLink, SocketLink
+from quorate.router.links.link import ByteLink, SocketLink
 from quorate.shards.node.node_thread import NodeThread
 from quorate.shards.ports.store import StoreFailed
 from quorate.shards.process.config import NodeConfig

@@ -12,7 +12,7 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.ops import app
+from quorate.ops.cli import app
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.shards.store.directory import StoreDirectory
 from tests.helpers.waiting import GUARD_S

@@ -7,9 +7,9 @@ from typing import Any
 
 import trio
 
-from quorate.primitives.etcd_machine import Op
-from quorate.primitives.etcd_revisions import GRACE_MS
-from quorate.primitives.etcd_steps import EtcdDelete, EtcdPut
+from quorate.primitives.types.etcd.machine import Op
+from quorate.primitives.types.etcd.machine_revisions import GRACE_MS
+from quorate.primitives.types.etcd.wire import EtcdDelete, EtcdPut
 from quorate.shards.admin.observing import PRIMITIVE
 from quorate.shards.node.stored_bytes import StoredBytes
 from quorate.shards.system.quotas import Kind

@@ -15,13 +15,13 @@ import trio
 
 import quorate
 import quorate.blocking
-from quorate.ops import app
+from quorate.ops.cli import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
-from quorate.router.certificates import CertificateError, Credentials
-from quorate.router.link import SocketLink
-from quorate.router.network import SYSTEM, open_stream
+from quorate.router.links.link import SocketLink
+from quorate.router.links.network import SYSTEM, open_stream
+from quorate.router.links.tlslink import accept_secured, dial_secured
 from quorate.router.tls import TlsFailed
-from quorate.router.tlslink import accept_secured, dial_secured
+from quorate.router.tls.certificates import CertificateError, Credentials
 from quorate.shards.process import certificate_ends as reading_ends
 from quorate.shards.process.certificate import naming_warning
 from quorate.shards.process.certificate_ends import certificate_ends, end_warnings

@@ -14,12 +14,12 @@ import trio
 
 import quorate
 import quorate.blocking
-from quorate.ops import app
+from quorate.ops.cli import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
-from quorate.router.certificates import Credentials
-from quorate.router.link import LinkLost, SocketLink
-from quorate.router.network import SYSTEM, open_stream
-from quorate.router.tlslink import dial_secured
+from quorate.router.links.link import LinkLost, SocketLink
+from quorate.router.links.network import SYSTEM, open_stream
+from quorate.router.links.tlslink import dial_secured
+from quorate.router.tls.certificates import Credentials
 from tests.helpers.devprocess import free_port
 from tests.helpers.loops import both_loops
 from tests.helpers.waiting import GUARD_S

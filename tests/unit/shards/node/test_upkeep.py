@@ -15,8 +15,8 @@ import trio.testing
 import quorate
 from quorate.ops.nodes import issuing
 from quorate.ops.nodes.issuing import create_ca, create_node
-from quorate.primitives.ids import NodeId
-from quorate.router.certificates import Credentials
+from quorate.primitives.wire.ids import NodeId
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.monitoring.measured import CertificateNews
 from quorate.shards.node.upkeep import HAND_OVER_PATIENCE_S, follow_files, watch_space
 from quorate.shards.ports.surroundings import Shortage

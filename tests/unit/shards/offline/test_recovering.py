@@ -11,8 +11,8 @@ import pytest
 import trio
 
 import quorate
-from quorate.ops.commands.recover import recover
-from quorate.ops.exits import DONE, FAILED, Failure
+from quorate.ops.cli.exits import DONE, FAILED, Failure
+from quorate.ops.commands.cluster.recover import recover
 from quorate.primitives.host.applier import INCARNATION_SHIFT
 from quorate.shards.offline import recovering
 from quorate.shards.store.directory import StoreDirectory

@@ -11,7 +11,7 @@ import trio
 import trio.testing
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import SLOTS, NodeId
+from quorate.primitives.wire.ids import SLOTS, NodeId
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.messages.wire import SectionKind, section
 from quorate.shards.node.platform import SystemClock

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from quorate.primitives.errors import InvariantViolation, ProtocolError
-from quorate.router.frames import HEADER_BYTES
+from quorate.router.wire.frames import HEADER_BYTES
 from quorate.shards.peers.founding import (
     Founder,
     ListMismatch,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import SYSTEM_GROUP, NodeId
+from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.peers.handshake import Hello, RefusalCode
 from quorate.shards.peers.membership import (

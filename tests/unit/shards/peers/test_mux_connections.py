@@ -12,8 +12,8 @@ import pytest
 import trio
 import trio.testing
 
-from quorate.primitives.limits import PEER_FRAME_BYTES_MAX
-from quorate.router.frames import HEADER_BYTES
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.router.wire.frames import HEADER_BYTES
 from quorate.shards.messages.wire import PeerFrameKind, SectionKind, frame, section, sections
 from quorate.shards.peers import mux as mux_module
 from quorate.shards.peers.founding import Statement, encode_statement

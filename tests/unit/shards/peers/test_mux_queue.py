@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.limits import PEER_FRAME_BYTES_MAX
-from quorate.router.frames import Splitter
+from quorate.primitives.wire.limits import PEER_FRAME_BYTES_MAX
+from quorate.router.wire.frames import Splitter
 from quorate.shards.messages.wire import PeerFrameKind, SectionKind, section, sections
 from quorate.shards.peers.queue import FRAME_BYTES_TARGET, PeerQueue
 from quorate.shards.ports.effects import Priority

@@ -21,12 +21,12 @@ import trio
 from trio.testing import MockClock
 
 import quorate
-from quorate.ops import app
-from quorate.ops.commands.survey import Survey
+from quorate.ops.cli import app
+from quorate.ops.commands.cluster.survey import Survey
 from quorate.router.client.driver import boottime_ms
 from quorate.router.client.outages import Outage, Outages, log_outage
-from quorate.router.dialing import NO_ANSWER
-from quorate.router.network import open_stream
+from quorate.router.links.dialing import NO_ANSWER
+from quorate.router.links.network import open_stream
 from quorate.shards.monitoring.rates import frame
 from quorate.shards.peers.mux import Mux, MuxTiming
 from quorate.shards.process.config import Address

@@ -11,7 +11,7 @@ import pytest
 
 import quorate
 import quorate.blocking
-from quorate.ops import app
+from quorate.ops.cli import app
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until

@@ -18,9 +18,9 @@ import trio.testing
 import quorate
 import quorate.blocking
 from quorate.primitives.errors import InvariantViolation
-from quorate.router.link import SocketLink
-from quorate.router.network import SYSTEM
-from quorate.router.poller import SystemPoller
+from quorate.router.links.link import SocketLink
+from quorate.router.links.network import SYSTEM
+from quorate.router.links.poller import SystemPoller
 from quorate.shards.peers.handshake import Refusal, RefusalCode, encode_refused
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.process.config import NodeFailed, StartError

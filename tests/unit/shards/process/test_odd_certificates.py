@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives.serialization import (
 import quorate
 import quorate.blocking
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node, revoke
-from quorate.router.certificates import CertificateError, Credentials
-from quorate.router.x509 import Certificate
+from quorate.router.tls.certificates import CertificateError, Credentials
+from quorate.router.tls.x509 import Certificate
 from tests.helpers.devprocess import free_port
 from tests.helpers.odd_certificates import ODD, UNREADABLE, sign
 from tests.helpers.waiting import GUARD_S

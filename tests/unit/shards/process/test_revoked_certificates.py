@@ -11,13 +11,13 @@ import trio
 
 import quorate
 import quorate.blocking
-from quorate.ops import app
-from quorate.ops.exits import Failure
+from quorate.ops.cli import app
+from quorate.ops.cli.exits import Failure
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node, revoke
-from quorate.router.certificates import CertificateError, Credentials
-from quorate.router.network import SYSTEM, open_stream
-from quorate.router.tlslink import dial_secured
-from quorate.router.x509 import Certificate
+from quorate.router.links.network import SYSTEM, open_stream
+from quorate.router.links.tlslink import dial_secured
+from quorate.router.tls.certificates import CertificateError, Credentials
+from quorate.router.tls.x509 import Certificate
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S
 

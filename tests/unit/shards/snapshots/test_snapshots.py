@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import NodeId
+from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Term
 from quorate.shards.group.hashing import HashJob
 from quorate.shards.snapshots import wire as snapshotwire

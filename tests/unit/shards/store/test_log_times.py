@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.bench.world.disk import MemoryNotes
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Term
 from quorate.shards.engine.elections import FEW
 from quorate.shards.store.log_times import SAVED_MS, LogTimes

@@ -9,7 +9,7 @@ import sys
 from itertools import pairwise
 from pathlib import Path
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Index
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore
@@ -18,7 +18,7 @@ from quorate.shards.store.wal import check_wal
 WRITER = """
 import sys
 from pathlib import Path
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.ports.store import ReplicaIdentity, StoredReplica

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.ports.store import ReplicaIdentity, StoreDamaged, StoredReplica
 from quorate.shards.store.directory import StoreDirectory

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.store.directory import InUse, StoreDirectory
 from tests.helpers.devprocess import free_port
 from tests.unit.shards.node.test_node_run import a_config, running

@@ -11,7 +11,7 @@ import pytest
 
 from quorate.bench.world.disk import Disk, SimStore
 from quorate.primitives.errors import InvariantViolation
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, EntryKind, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.ports.store import ReplicaIdentity, StoredReplica, StoreFailed
 from quorate.shards.store.directory import StoreDirectory

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 import trio
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.shards.ports.store import StoreFailed
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.primitives.ids import GroupId
+from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import HardState, Index, ReplicaId, Term
 from quorate.shards.ports.store import ReplicaIdentity, StoredReplica
 from tests.unit.shards.store.test_store_rocks import (

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.codec import unpack
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
-from quorate.primitives.records import Answer, decode_answer, encode_entry
+from quorate.primitives.wire.codec import unpack
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import Answer, decode_answer, encode_entry
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.system.machine import SystemMachine
@@ -27,13 +27,7 @@ from quorate.shards.system.records import (
     setting_record,
     state_query,
 )
-from quorate.shards.system.state import (
-    ClusterState,
-    Member,
-    NodeState,
-    PlacedReplica,
-    ReplicaRole,
-)
+from quorate.shards.system.state import ClusterState, Member, NodeState, PlacedReplica, ReplicaRole
 from tests.helpers.local_group import MemoryRows
 
 NODES = [

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from quorate.primitives.codec import pack
-from quorate.primitives.ids import SLOTS, NodeId
 from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.codec import pack
+from quorate.primitives.wire.ids import SLOTS, NodeId
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import PEER_VERSION, Hello, Purpose, decode_hello, encode_hello

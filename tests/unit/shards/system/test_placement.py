@@ -8,8 +8,8 @@ import pytest
 
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
-from quorate.primitives.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
-from quorate.primitives.records import decode_answer, encode_entry
+from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
+from quorate.primitives.wire.records import decode_answer, encode_entry
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.machine import SystemMachine

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import PrimitiveId, Revision, SlotId
-from quorate.primitives.records import decode_record
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import decode_record
 from quorate.shards.system import quotas
 from quorate.shards.system.quotas import Kind
 

@@ -6,9 +6,9 @@ from typing import Any
 
 from quorate.bench.micro.steps import SingleNode
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.map_machine import MapMachine, Op, QueryOp
-from quorate.primitives.records import Command, Fire, Query, Record, Register, Type, encode_answer
+from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import Command, Fire, Query, Record, Register, Type, encode_answer
 from quorate.raftgroup.types import Term
 from quorate.shards.ports.effects import Effects
 from quorate.shards.ports.requests import NO_REPLY, Origin, ProposedEntry

@@ -7,11 +7,11 @@ from collections import Counter
 
 import pytest
 
-from quorate.primitives.codec import encode_key
 from quorate.primitives.errors import Code
-from quorate.primitives.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.map_machine import MapMachine, Op, QueryOp
-from quorate.primitives.records import Command, CommandBatch, Fire, Query, Record, encode_answer
+from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import encode_key
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import Command, CommandBatch, Fire, Query, Record, encode_answer
 from quorate.raftgroup.types import Term
 from quorate.shards.ports.requests import NO_REPLY, Origin, ProposedEntry
 from quorate.shards.telemetry.busiest import KINDS_MAX, WINDOW_US, Busiest, Sampled

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from quorate.primitives.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
-from quorate.primitives.map_machine import MapMachine, Op, QueryOp
-from quorate.primitives.records import Command, CommandBatch, Fire, Query, Record
+from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
+from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.records import Command, CommandBatch, Fire, Query, Record
 from quorate.raftgroup.types import Term
 from quorate.shards.ports.requests import NO_REPLY, Origin, ProposedEntry
 from quorate.shards.telemetry.slow_calls import NOTED_MAX, WINDOW_US, SlowCalls

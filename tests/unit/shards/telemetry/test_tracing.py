@@ -28,9 +28,9 @@ import quorate.blocking
 from quorate.bench.micro.rounds import ThreeNodes
 from quorate.bench.micro.steps import FakeNode
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.ids import GroupId, NodeId
+from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.client.client import attach
-from quorate.router.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
+from quorate.router.wire.frames import HEADER_BYTES, FrameKind, encode_control, encode_requests
 from quorate.shards.access.audit import Caller
 from quorate.shards.ports.effects import Effects
 from quorate.shards.telemetry.traces import CONTEXT_BYTES, WAITING_MAX, Traces

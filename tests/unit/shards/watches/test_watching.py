@@ -6,13 +6,13 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code, ProtocolError
-from quorate.primitives.events import EventKind
 from quorate.primitives.host.applier import ApplierLimits
 from quorate.primitives.host.history import EVENT_ID, HistoryLimits
-from quorate.primitives.map_machine import MapMachine, Op
-from quorate.primitives.records import encode_answer
-from quorate.router.frames import FrameKind
-from quorate.router.watchframes import EVENT_OVERHEAD_BYTES, WatchFlag
+from quorate.primitives.types.map.machine import MapMachine, Op
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.records import encode_answer
+from quorate.router.wire.frames import FrameKind
+from quorate.router.wire.watchframes import EVENT_OVERHEAD_BYTES, WatchFlag
 from quorate.shards.ports.requests import NodePart, Origin
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.watches.group_watches import SLICE_BYTES, SLICE_EVENTS

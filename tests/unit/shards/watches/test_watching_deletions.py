@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import Code
-from quorate.primitives.events import EventKind
-from quorate.primitives.ids import PrimitiveId, Revision
-from quorate.primitives.map_machine import MapMachine
-from quorate.primitives.records import Open, encode_answer, encode_open
-from quorate.router.watchframes import WatchFlag
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.ids import PrimitiveId, Revision
+from quorate.primitives.wire.records import Open, encode_answer, encode_open
+from quorate.router.wire.watchframes import WatchFlag
 from tests.helpers.watch_stage import Stage, number
 
 pytestmark = pytest.mark.interpreted

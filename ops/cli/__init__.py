@@ -1,0 +1,1 @@
+"""What all commands share: parsing, help, output, exit codes. ``app.py`` lists the commands."""

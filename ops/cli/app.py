@@ -1,0 +1,201 @@
+"""The command line as a whole: its commands, its global options, and how it ends.
+
+A command's module is imported when the command is used: ``quorate map get`` loads no store and no node.
+"""
+
+from __future__ import annotations
+
+import codecs
+import inspect
+import json
+import sys
+from collections.abc import Coroutine, Sequence
+from io import TextIOWrapper
+from typing import Any, Final, TypeVar
+
+from quorate.ops.cli.exits import DONE, UsageError, report
+from quorate.ops.cli.program import App, Command, UnknownOption
+from quorate.primitives.registry import TYPES
+
+T = TypeVar("T")
+
+_HELP: Final = ("--help", "-h")
+GLOBAL_OPTIONS: Final = (
+    "-w", "--write", "--url", "--context", "--tls-ca", "--tls-cert", "--tls-key", "--token-file", "--timeout",
+    "--wait", "--together", "--read", "--log-level",
+)
+"""Options that several commands have, and that may stand before the subcommand. All take a value."""
+
+_NOTES: Final = (
+    "Name the cluster by --url quorate://HOST:PORT, by the variable QUORATE_URL, or by a context. Otherwise "
+    "commands talk to quorate://127.0.0.1:7400, where `quorate dev` serves."
+)
+_DATA: Final = {
+    "primitive": ("primitive:app", "Primitives of all types: list, inspect, delete."),
+    "namespace": ("namespace:app", "Namespaces: list them, or delete one with all its primitives."),
+    "transact": ("transact:transact", "Change several primitives at once: all of them, or none."),
+}
+"""With a group of commands for each type."""
+_CLUSTER: Final = {
+    "dev": ("start:dev", "Run a cluster on this computer, for development."),
+    "serve": ("start:serve", "Run one node of a cluster."),
+    "status": ("status:status", "Print the state of nodes and groups."),
+    "top": ("top:top", "Show the load of nodes and groups, refreshed every second."),
+    "busiest": ("busiest:busiest", "Show the busiest primitives, keys and clients."),
+    "member": ("member:app", "Nodes of the cluster: list, add, remove, replace."),
+    "group": ("group:app", "Raft groups: inspect, add, remove, split, merge."),
+    "slot": ("slot:app", "Slots: find the group and node of a name or key, move slots."),
+    "locate": ("slot:locate", "Print where a primitive or one of its keys lives."),
+    "rebalance": ("balancing:rebalance", "Even out slots, replicas and leaderships, or show the plan."),
+    "pause": ("balancing:pause", "Stop the balancer."),
+    "resume": ("balancing:resume", "Let the balancer go on."),
+    "cluster": ("balancing:app", "The cluster as a whole: switch on the features of a new release."),
+    "session": ("session:app", "Sessions of clients, and the locks and leases that they hold."),
+    "quota": ("quota:app", "Quotas of namespaces."),
+    "snapshot": ("snapshot:app", "Backups of the whole cluster: save, verify, restore."),
+    "recover": ("recover:recover", "Make a surviving node the whole cluster, after a quorum was lost."),
+    "kubernetes": ("kubernetes:app", "Run nodes and clusters in Kubernetes."),
+}
+_SECURITY: Final = {
+    "cert": ("cert:app", "Create certificates for TLS: a CA, nodes, clients."),
+    "access": ("access:app", "Access control: switch it on or off, get back in."),
+    "user": ("user:app", "Users: create, list, remove, and give them roles."),
+    "role": ("role:app", "Roles: what users may read, write and administer."),
+    "token": ("token:app", "Tokens, by which clients show whose they are: create, list, revoke."),
+}
+_TOOLS: Final = {
+    "context": ("context:app", "Names for clusters: add, list, use, remove."),
+    "completion": ("completion:app", "Complete commands, options and names in bash, zsh and fish."),
+    "check": ("check:app", "Check a computer, a stopped node's data, or a recorded history."),
+    "simulate": ("simulate:simulate", "Run simulated clusters under random, repeatable faults."),
+    "bench": ("bench:app", "Measure Quorate and other systems, and compare the results."),
+    "support-bundle": (
+        "support_bundle:support_bundle", "Collect what a report to the developers needs, in one archive."
+    ),
+    "version": ("version:show_version", "Print the version, and whether the core is compiled."),
+}
+
+
+class Program(App):
+    """The whole command line."""
+
+    def __call__(self, tokens: Sequence[str]) -> Any:
+        """Runs the command that ``tokens`` name, and returns what its function returns. Raises UsageError."""
+        if tokens[:1] == ["help"]:
+            tokens = [*tokens[1:], "--help"]
+        if tokens[:1] == ["--version"]:
+            sys.stdout.write(f"{product_version()}\n")
+            return DONE
+        found, path, rest = self.find(tokens)
+        before = rest[: rest.index("--")] if "--" in rest else rest
+        if isinstance(found, App) or any(flag in before for flag in _HELP):
+            from quorate.ops.cli.helptext import help_of
+
+            sys.stdout.write(help_of(found, path))
+            return DONE
+        try:
+            given, named = found.bind(rest)
+        except UnknownOption as error:
+            from quorate.ops.cli.mistakes import unknown_option
+
+            raise UsageError(unknown_option(error)) from None
+        result = found.function(*given, **named)
+        return _wait_for(result) if inspect.iscoroutine(result) else result
+
+    def find(self, tokens: Sequence[str]) -> tuple[App | Command, str, list[str]]:
+        """The command or group that ``tokens`` name, its path, and the tokens after it. Raises UsageError."""
+        app: App = self
+        path = self.name
+        rest = list(tokens)
+        while rest and rest[0] not in _HELP:
+            word = rest.pop(0)
+            if word not in app:
+                from quorate.ops.cli.mistakes import unknown_command
+
+                raise UsageError(unknown_command(self, app, path, word, rest))
+            path = f"{path} {word}"
+            found = app.open(word)
+            if not isinstance(found, App):
+                return Command(found, path), path, rest
+            app = found
+        return app, path, rest
+
+
+def _wait_for(result: Coroutine[Any, Any, T]) -> T:
+    import trio
+
+    async def wait() -> T:
+        return await result
+
+    return trio.run(wait)
+
+
+def build() -> Program:
+    """The program. Each type of primitive has its group of commands in the module of its name."""
+    about = "Locks, elections, maps, queues and more, replicated by Raft."
+    program = Program("quorate", help=about, notes=_NOTES)
+    types = {
+        found.commands: (f"types.{found.commands.replace('-', '_')}:app", found.summary) for found in TYPES
+    }
+    sections = {"Data": types | _DATA, "Cluster": _CLUSTER, "Security": _SECURITY, "Tools": _TOOLS}
+    for section, commands in sections.items():
+        for name, (path, text) in commands.items():
+            program.command(f".{section.lower()}.{path}", name=name, help=text, section=section)
+    return program
+
+
+def move_global_options(tokens: Sequence[str]) -> list[str]:
+    """``tokens`` with the global options moved behind the subcommand and its arguments, but before ``--``, so
+    that they may stand anywhere. Raises :class:`~quorate.ops.cli.exits.UsageError` if one lacks its value."""
+    tokens = list(tokens)
+    end = tokens.index("--") if "--" in tokens else len(tokens)
+    kept: list[str] = []
+    moved: list[str] = []
+    at = 0
+    while at < end:
+        token = tokens[at]
+        at += 1
+        if token in GLOBAL_OPTIONS:
+            if at == end:
+                raise UsageError(f"{token} needs a value")
+            moved += [token, tokens[at]]
+            at += 1
+        elif token.startswith(tuple(f"{option}=" for option in GLOBAL_OPTIONS)):
+            moved.append(token)
+        else:
+            kept.append(token)
+    return [*kept, *moved, *tokens[end:]]
+
+
+def run(tokens: Sequence[str]) -> int:
+    """Runs the command line ``tokens`` (without the program's name) and returns the exit code. Never raises:
+    an error becomes one line on standard error."""
+    try:
+        escape_unencodable()
+        code = build()(move_global_options(tokens))
+        sys.stdout.flush()
+    except BaseException as error:  # Nothing above would report it to the user.
+        return report(error)
+    return code if isinstance(code, int) else DONE
+
+
+def escape_unencodable() -> None:
+    """Writes characters that standard output cannot encode, as in an ASCII locale, with JSON's escapes."""
+    if isinstance(sys.stdout, TextIOWrapper) and sys.stdout.encoding.lower() not in ("utf-8", "utf8"):
+        codecs.register_error("quorate.json", _escaped)
+        sys.stdout.reconfigure(errors="quorate.json")
+
+
+def _escaped(error: UnicodeError) -> tuple[str, int]:
+    assert isinstance(error, UnicodeEncodeError)
+    return json.dumps(error.object[error.start : error.end])[1:-1], error.end
+
+
+def product_version() -> str:
+    """The version of the installed package."""
+    from importlib.metadata import PackageNotFoundError, version  # slow to load
+
+    try:
+        return version("quorate")
+    except PackageNotFoundError:
+        return "unknown"

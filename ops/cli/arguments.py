@@ -1,0 +1,169 @@
+"""The types of arguments and options, with their parsers.
+
+A command that declares ``key: KeyArgument`` and ``value: ValueArgument`` gets the parsed key and value, and
+has the options that tell how to parse them (``--key-as``, ``--text``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from enum import Enum
+from pathlib import Path
+from typing import Annotated, Any, Final, Literal, TypeVar
+
+from quorate.ops.cli.program import Group, Parameter
+from quorate.ops.cli.values import parse_read, parse_seconds, parse_whole, show_seconds
+from quorate.primitives.handles.handle import ReadLevel
+from quorate.primitives.wire.codec import Key
+
+T = TypeVar("T")
+
+GLOBAL: Final = Group("Global options", sort_key=90)
+
+
+class Meaning(Enum):
+    """How to parse an argument after all options are known."""
+
+    KEY = "key"
+    VALUE = "value"
+    ELEMENT = "element"
+    """A key that, like a value, can come from a file or from standard input."""
+
+
+class Absent(Enum):
+    """The type of :data:`ABSENT`."""
+
+    ABSENT = "absent"
+
+
+ABSENT: Final = Absent.ABSENT
+"""The default of an optional value, since None is a value."""
+
+
+def read_by(parse: Callable[[str], T], shown: str) -> Parameter:
+    """An argument or option with the parser ``parse``, which raises ValueError; help shows its value as
+    ``shown``."""
+    return Parameter(read=parse, value=shown)
+
+
+def _positive(text: str) -> int:
+    number = parse_whole(text)
+    if number < 1:
+        raise ValueError(f"{text}: expected a number above 0")
+    return number
+
+
+def _words(text: str) -> tuple[str, ...]:
+    words = tuple(part.strip() for part in text.split(","))
+    if not all(words):
+        raise ValueError(f"{text!r}: expected names separated by commas")
+    return words
+
+
+def _numbers(text: str) -> tuple[int, ...]:
+    return tuple(parse_whole(part) for part in text.split(","))
+
+
+def _counts(text: str) -> tuple[int, ...]:
+    return tuple(_positive(part) for part in text.split(","))
+
+
+def _ranges(text: str) -> tuple[tuple[int, int], ...]:
+    found = []
+    for part in text.split(","):
+        first, _, last = part.strip().partition("-")
+        found.append((parse_whole(first), parse_whole(last or first)))
+    return tuple(found)
+
+
+def _rate(text: str) -> float:
+    try:
+        rate = float(text)
+    except ValueError:
+        rate = 0.0
+    if not 0 < rate < float("inf"):
+        raise ValueError(f"{text}: expected a number of calls per second above 0")
+    return rate
+
+
+def _revision(text: str) -> int:
+    number = parse_whole(text)
+    if number < 0:
+        raise ValueError(f"{text}: a revision cannot be negative")
+    return number
+
+
+def _filled(text: str) -> str:
+    if not text:
+        raise ValueError("an empty value would mean everything; leave it out for that")
+    return text
+
+
+def _cluster(text: str) -> str:
+    if not text:
+        raise ValueError("an empty value names no cluster; name one, or leave the option out for the default")
+    return text
+
+
+def _target(text: str) -> Path:
+    if not text:
+        raise ValueError("an empty name is no file or directory; name one, as . for the current directory")
+    return Path(text)
+
+
+def _file(text: str) -> Path:
+    if not text:
+        raise ValueError("an empty name is no file; name one, or leave the option out for the default")
+    return Path(text)
+
+
+FILLED: Final = Parameter(read=_filled)
+"""For what narrows a command: an empty value, as of an unset shell variable, must not widen it."""
+
+CONDITIONS: Final = Group("Conditions", help="at most one", exclusive=True, sort_key=50)
+
+Condition = Parameter(group=CONDITIONS)
+"""Makes an option a condition."""
+
+Whole = Annotated[int, read_by(parse_whole, "N")]
+"""A whole number of 64 bits."""
+Positive = Annotated[int, read_by(_positive, "N")]
+Words = Annotated[tuple[str, ...], read_by(_words, "NAME,…")]
+Numbers = Annotated[tuple[int, ...], read_by(_numbers, "N,…")]
+Counts = Annotated[tuple[int, ...], read_by(_counts, "N,…")]
+"""Numbers above 0."""
+Ranges = Annotated[tuple[tuple[int, int], ...], read_by(_ranges, "N-M,…")]
+"""Numbers and ranges of numbers."""
+Rate = Annotated[float, read_by(_rate, "N")]
+Revision = Annotated[int, read_by(_revision, "N")]
+Seconds = Annotated[float, read_by(parse_seconds, "DURATION"), Parameter(show_default=show_seconds)]
+Directory = Annotated[Path, Parameter(metavar="DIR", read=_target)]
+"""An empty name, as of an unset shell variable, is a mistake, and not the current directory."""
+Target = Annotated[Path, Parameter(metavar="DIR|FILE", read=_target)]
+"""The same for a directory or a file."""
+GivenFile = Annotated[Path, read_by(_file, "FILE")]
+"""A file that decides who connects, and to whom: an empty name is a mistake."""
+GivenFileName = Annotated[str, read_by(lambda text: str(_file(text)), "FILE")]
+"""The same as text."""
+NodeName = Annotated[str, Parameter(offers="node")]
+ContextName = Annotated[str, Parameter(metavar="NAME", offers="context")]
+GivenCluster = Parameter(read=_cluster)
+"""For what names the cluster: an empty value must not lead to the default one."""
+PrimitiveName = Annotated[str, Parameter(offers="primitive")]
+UserName = Annotated[str, Parameter(offers="user")]
+RoleName = Annotated[str, Parameter(offers="role")]
+TokenId = Annotated[str, Parameter(offers="token")]
+SessionId = Annotated[str, Parameter(offers="session")]
+NamespaceName = Annotated[str, Parameter(offers="namespace")]
+HostPort = Annotated[str, Parameter(metavar="HOST:PORT")]
+Flag = bool
+KeyArgument = Annotated[Key, Meaning.KEY]
+Prefix = Annotated[KeyArgument, FILLED]
+"""What keys begin with."""
+ValueArgument = Annotated[Any, Meaning.VALUE]
+CommandLine = Annotated[str, Parameter(metavar="-- COMMAND ...")]
+"""The type of ``*command``: another program and its arguments."""
+ElementArgument = Annotated[Key, Meaning.ELEMENT]
+ValueKind = Literal["json", "text", "bytes"]
+KeyKind = Literal["text", "int", "hex"]
+ReadOption = Annotated[ReadLevel, read_by(parse_read, "LEVEL"), Parameter(group=GLOBAL, show_default=False)]

@@ -1,0 +1,329 @@
+"""Commands that talk to a cluster: their common options, their client and their time limit."""
+
+from __future__ import annotations
+
+import math
+import os
+import signal
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any, Final, TypedDict, TypeVar
+
+import anyio
+import trio
+
+from quorate.ops.cli.arguments import GLOBAL, ContextName, GivenCluster, GivenFile, GivenFileName, Seconds
+from quorate.ops.cli.contexts import VARIABLE as CONTEXT_VARIABLE
+from quorate.ops.cli.contexts import Context, read_contexts
+from quorate.ops.cli.exits import (
+    CONDITION,
+    FAILED,
+    NOT_FOUND,
+    UNAVAILABLE,
+    UNKNOWN,
+    Failure,
+    UsageError,
+    notice,
+)
+from quorate.ops.cli.output import Format
+from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.signals import ENDING, received
+from quorate.ops.cli.tracing import export_traces, share_of_traces
+from quorate.primitives.errors import Overloaded, ProtocolError, QuorateError, Unavailable
+from quorate.primitives.wire.together import full_name
+from quorate.router.addresses import VARIABLE as URL_VARIABLE
+from quorate.router.addresses import parse_url
+from quorate.router.client.client import Client, attach
+from quorate.router.client.outages import Outage
+from quorate.router.links.dialing import REFUSED
+from quorate.router.session.node_requests import listed, unreachable
+from quorate.router.tls.certificates import Credentials, Tls, with_environment
+from quorate.router.tokens import TokenSource, find_token
+
+T = TypeVar("T")
+
+URL_DEFAULT: Final = "quorate://127.0.0.1:7400"
+TIMEOUT_S: Final = 10.0
+_RETRY_S: Final = 0.1
+"""The pause before a group without a leader is asked again."""
+ELECTION_S: Final = 3.0
+"""A command that reports on all groups gives one without a leader so long to elect one."""
+NO_OPERATION: Final = "there is no operation"
+OTHER_ARGUMENTS: Final = "the request has other arguments"
+OTHER_LEVELS: Final = "this release knows levels"
+NO_GROUP: Final = "there is no group"
+"""How nodes of all releases begin a refusal."""
+SEE_STATUS: Final = "`quorate status` shows the nodes that are up"
+_HINT: Final = "; --wait 30s waits for a cluster that is starting"
+
+
+@Parameter(group=GLOBAL)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Common:
+    """Options of every command that talks to a cluster."""
+
+    write: Annotated[Format, Parameter(name=["--write", "-w"])] = "table"
+    """Output format."""
+    url: Annotated[str | None, Parameter(metavar="URL"), GivenCluster] = None
+    """Address of the cluster: quorate://HOST:PORT[,HOST:PORT…][/NAMESPACE]. Default: $QUORATE_URL, or
+    quorate://127.0.0.1:7400."""
+    context: Annotated[ContextName | None, GivenCluster] = None
+    """Name of the cluster, in place of its address; see `quorate context`. Default: $QUORATE_CONTEXT, or the
+    context in use."""
+    tls_ca: GivenFileName | None = None
+    """Certificate of the cluster's CA. This option and the next two connect with TLS, like a URL that begins
+    with quorates://. Default: $QUORATE_TLS_CA."""
+    tls_cert: GivenFileName | None = None
+    """Your certificate. Default: $QUORATE_TLS_CERT."""
+    tls_key: GivenFileName | None = None
+    """The key of your certificate. Default: $QUORATE_TLS_KEY."""
+    token_file: GivenFile | None = None
+    """File with your token; see `quorate token`. Default: $QUORATE_TOKEN, or the file that
+    $QUORATE_TOKEN_FILE names."""
+    timeout: Seconds | None = None
+    """Time limit, in seconds or with a unit: 250ms, 2m. Default: 10s, or none for commands that wait."""
+    wait: Seconds | None = None
+    """Wait up to this long for a cluster that is down or starting. Default: fail at once if every address
+    refuses the connection."""
+
+    @property
+    def limit_s(self) -> float:
+        """The time limit of a command that always has one."""
+        return TIMEOUT_S if self.timeout is None else self.timeout
+
+    def counts_from(self, started: float) -> float:
+        """When the time limit starts: with the first attempt to connect, or now that a node has answered if
+        ``--wait`` gave the cluster time to start."""
+        return started if self.wait is None else trio.current_time()
+
+    @property
+    def address(self) -> str:
+        """The cluster's URL. Raises Failure."""
+        return self.chosen().url
+
+    def chosen(self) -> Context:
+        """The cluster of this command. An option wins over a variable, a variable over the context in use,
+        and an address over a name. Raises Failure if there is no such context."""
+        if self.url and self.context:
+            raise UsageError("--url and --context cannot be used together")
+        url = self.url or (None if self.context else os.environ.get(URL_VARIABLE))
+        if url:
+            return Context("", url)
+        name = self.context or os.environ.get(CONTEXT_VARIABLE)
+        contexts = read_contexts()
+        if name or contexts.current:
+            return contexts.get(name or contexts.current)
+        return Context("", URL_DEFAULT)
+
+    def credentials(self) -> Credentials | None:
+        """The certificates by which to connect; None without TLS. Raises ValueError."""
+        cluster = self.chosen()
+        named = parse_url(cluster.url).tls
+        given = named or Tls()
+        ca = self.tls_ca or given.ca or cluster.tls_ca
+        cert, key = self.tls_cert or given.cert, self.tls_key or given.key
+        if not cert and not key:  # The key of another certificate would not fit.
+            cert, key = cluster.tls_cert, cluster.tls_key
+        if named is None and not (ca or cert or key):
+            return None
+        return Credentials(with_environment(Tls(ca, cert, key)))
+
+    def identity(self) -> Identity:
+        """The credentials and the token that identify this client. Raises ValueError."""
+        cluster, credentials = self.chosen(), self.credentials()
+        file = self.token_file or (None if cluster.token_file is None else Path(cluster.token_file))
+        token = find_token(file, has_tls=credentials is not None)
+        if token is not None:
+            token.check_all(parse_url(cluster.url).addresses)
+        return {"credentials": credentials, "token": token}
+
+
+class Identity(TypedDict):
+    """Arguments of ``attach``."""
+
+    credentials: Credentials | None
+    token: TokenSource | None
+
+
+DEFAULTS: Final = Common()
+
+
+@Parameter(group=GLOBAL)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Naming(Common):
+    """Options of every command that names a primitive."""
+
+    together: Annotated[str | None, Parameter(metavar="KEY")] = None
+    """The name is one of those that lie together under this key; see `quorate transact`."""
+
+    def full_name(self, name: str) -> str:
+        """The name by which the cluster knows a primitive. Raises UsageError if there can be none."""
+        try:
+            return full_name(self.together, name)
+        except (TypeError, ValueError, QuorateError) as error:
+            raise UsageError(str(error)) from None
+
+
+NAMING: Final = Naming()
+
+
+@asynccontextmanager
+async def connected(common: Common, *, tells: bool = True, **options: Any) -> AsyncIterator[Client]:
+    """A client without a time limit. Raises UsageError for a wrong URL. With ``tells`` it reports on standard
+    error that it has lost its last node, and that it has reached one again."""
+    tracing = share_of_traces()
+    anyio.current_time()  # Loads anyio's part for trio. Later, that would count as a node's time to answer.
+    try:
+        where = parse_url(common.address)
+        connection = attach(
+            where.addresses, namespace=where.namespace, tell=_tell if tells else None,
+            tracing=tracing, **common.identity(), **options,
+        )
+    except (ImportError, ValueError) as error:
+        raise UsageError(str(error)) from None
+    try:
+        async with connection as client:
+            yield client
+    finally:
+        if tracing is not None:
+            export_traces()
+
+
+def _tell(outage: Outage) -> None:
+    if outage.was_connected:  # reach() reports the cluster that was never reached.
+        notice(str(outage))
+
+
+async def reach(client: Client, common: Common) -> float:
+    """Waits until a node answers. Returns the time from which the command's limit counts.
+
+    Raises Failure (unavailable) at once if every address refuses the connection, or after the time limit;
+    with ``--wait`` only after that time."""
+    started = trio.current_time()
+    limit_s = common.limit_s if common.wait is None else common.wait
+    has_warned = False
+    with trio.move_on_after(limit_s):
+        while True:
+            try:
+                await client.reach()
+                return common.counts_from(started)
+            except Unavailable as error:
+                if common.wait is None:
+                    hint = _HINT if REFUSED in str(error) else ""
+                    raise Failure(f"{error}{hint}", UNAVAILABLE) from None
+                if not has_warned:
+                    has_warned = True
+                    notice(f"{error}; waiting for up to {limit_s:g} s")
+    raise Failure(f"no node answered within {limit_s:g} s: {listed(client.failures)}", UNAVAILABLE)
+
+
+@asynccontextmanager
+async def within_limit(common: Common, *, changes: bool) -> AsyncIterator[Client]:
+    """A client that has reached a node, for a block with a time limit.
+
+    Raises Failure after the limit: "unavailable", or "unknown outcome" if the command ``changes`` something.
+    """
+    async with connected(common, tells=False) as client:
+        started = await reach(client, common)
+        try:
+            with trio.fail_at(started + common.limit_s):
+                yield client
+        except trio.TooSlowError:
+            text = f"no answer within {common.limit_s:g} s"
+            if client.failures:
+                text += f": {unreachable(client.failures)}"
+            if changes:
+                text += "; the change may or may not have taken effect"
+            if not client.failures:
+                text += f"; {SEE_STATUS}"
+            raise Failure(text, UNKNOWN if changes else UNAVAILABLE) from None
+
+
+def reading(common: Common) -> AbstractAsyncContextManager[Client]:
+    """A client for a command that only reads."""
+    return within_limit(common, changes=False)
+
+
+def changing(common: Common) -> AbstractAsyncContextManager[Client]:
+    """A client for a command that writes."""
+    return within_limit(common, changes=True)
+
+
+async def administer(client: Client, operation: str, *arguments: Any) -> Any:
+    """Runs an administrator's operation; see ``Client.admin``. While its group has no leader, such as during
+    an election, it tries again: until the command's time limit, or for 10 s if there is none."""
+    limit = trio.current_effective_deadline()
+    if limit == math.inf:
+        limit = trio.current_time() + TIMEOUT_S
+    while True:
+        try:
+            return await client.admin(operation, *arguments)
+        except (Unavailable, Overloaded) as error:
+            if trio.current_time() + 2 * _RETRY_S >= limit:
+                raise Failure(f"{error}; {SEE_STATUS}", UNAVAILABLE) from None
+        except ProtocolError as error:
+            text = str(error)
+            if text.startswith((NO_OPERATION, OTHER_ARGUMENTS, OTHER_LEVELS)):
+                text = (
+                    f"a node runs an older release ({text}): upgrade every node first; `quorate status` "
+                    "names those that need it"
+                )
+            raise Failure(text, NOT_FOUND if text.startswith(NO_GROUP) else FAILED) from None
+        await trio.sleep(_RETRY_S)
+
+
+async def after_elections(answer: T, is_final: Callable[[T], bool], ask: Callable[[], Awaitable[T]]) -> T:
+    """Asks again until an answer ``is_final``: for ``ELECTION_S``, and not beyond the command's time limit.
+    Returns the last answer. Groups of a healthy cluster have no leader for a moment, too, whenever the
+    balancer moves a leadership."""
+    limit = min(trio.current_time() + ELECTION_S, trio.current_effective_deadline() - 2 * _RETRY_S)
+    with trio.move_on_at(limit):
+        while not is_final(answer):
+            await trio.sleep(_RETRY_S)
+            answer = await ask()
+    return answer
+
+
+@asynccontextmanager
+async def following(common: Common) -> AsyncIterator[Client]:
+    """A client that has reached a node, for a block that handles its time limit itself."""
+    async with connected(common) as client:
+        await reach(client, common)
+        yield client
+
+
+@asynccontextmanager
+async def waiting(common: Common) -> AsyncIterator[Client]:
+    """A client that has reached a node, for a block that waits; only ``--timeout`` limits it.
+
+    At the limit or a signal, the block is cancelled while the client still runs, so that the client withdraws
+    its request. Then Failure is raised.
+    """
+    limit_s = math.inf if common.timeout is None else common.timeout
+    scope = trio.CancelScope()
+    ended: list[int] = []
+    async with trio.open_nursery() as nursery:
+        await nursery.start(cancel_when_ended, scope, ended)
+        async with connected(common) as client:
+            # Inside the client's block, so that the client can withdraw a cancelled request.
+            with scope:
+                scope.deadline = await reach(client, common) + limit_s
+                yield client
+        nursery.cancel_scope.cancel()
+    if ended:
+        raise Failure("", 128 + ended[0])
+    if scope.cancelled_caught:
+        raise Failure(f"nothing arrived within {common.limit_s:g} s", CONDITION)
+
+
+async def cancel_when_ended(
+    scope: trio.CancelScope, ended: list[int], *signals: signal.Signals,
+    task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Cancels ``scope`` at a signal in ``ENDING`` or ``signals``, and appends its number to ``ended``."""
+    with received(*ENDING, *signals) as coming:
+        task_status.started()
+        ended.append(await anext(coming))
+        scope.cancel()

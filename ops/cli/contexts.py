@@ -1,0 +1,167 @@
+"""Named clusters of the user: ``contexts.toml`` in the user's configuration folder.
+
+    current = "production"
+
+    [contexts.production]
+    url = "quorate://10.0.0.1:7400,10.0.0.2:7400"
+
+People edit this file by hand, so letter case, line ends and encodings do not matter.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from typing import Any, Final
+
+from quorate.ops.cli.exits import NOT_FOUND, Failure, UsageError
+
+VARIABLE: Final = "QUORATE_CONTEXT"
+_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_MODE: Final = 0o600
+"""Addresses of clusters and paths of keys concern the user only."""
+_HEAD: Final = "# Clusters for quorate --context NAME. `quorate context` keeps no comments here.\n"
+
+
+@dataclass(frozen=True, slots=True)
+class Context:
+    """A named cluster."""
+
+    name: str
+    url: str
+    tls_ca: str | None = None
+    """Certificate of the cluster's CA."""
+    tls_cert: str | None = None
+    """The user's certificate."""
+    tls_key: str | None = None
+    """The key of the user's certificate."""
+    token_file: str | None = None
+    """The file with the user's token."""
+
+
+_KEYS: Final = {one.name.replace("_", "-"): one.name for one in fields(Context) if one.name != "name"}
+
+
+@dataclass(slots=True)
+class Contexts:
+    """The contents of the file."""
+
+    current: str = ""
+    """The context to use if neither an option nor a variable names a cluster; may be empty."""
+    named: dict[str, Context] = field(default_factory=dict)
+    """Each context by its name in lower case."""
+
+    def get(self, name: str) -> Context:
+        """The context ``name``. Raises Failure (not found)."""
+        found = self.named.get(name.strip().lower())
+        if found is None:
+            known = ", ".join(one.name for one in self.named.values())
+            hint = f"the contexts are {known}" if known else "`quorate context add NAME URL` adds one"
+            raise Failure(f"there is no context {name!r}; {hint}", NOT_FOUND)
+        return found
+
+
+def contexts_file() -> Path:
+    """The file's path, whether it exists or not. It is relative if the user has no home."""
+    given = os.environ.get("XDG_CONFIG_HOME", "")
+    # The XDG specification tells programs to ignore relative paths.
+    folder = given if os.path.isabs(given) else os.path.expanduser("~/.config")
+    return Path(folder, "quorate", "contexts.toml")
+
+
+def check_context_name(name: str) -> str:
+    """``name``. Raises UsageError unless it can name a context."""
+    if not _NAME.fullmatch(name):
+        raise UsageError(f"{name!r} cannot name a context: use up to 64 letters, digits, dots and dashes")
+    return name
+
+
+def read_contexts() -> Contexts:
+    """The user's contexts; none if there is no file. Raises Failure."""
+    path, found = contexts_file(), Contexts()
+    if not path.is_absolute() or not os.path.exists(path):
+        return found
+    from quorate.ops.cli.toml_files import (  # which takes time that most users need not spend
+        key_of,
+        read_table,
+    )
+
+    for written, value in read_table(path).items():
+        key = key_of(written)
+        if key == "current" and isinstance(value, str):
+            found.current = value.strip()
+        elif key == "contexts" and isinstance(value, dict):
+            for name, settings in value.items():
+                found.named[name.strip().lower()] = _context(path, name.strip(), settings)
+        else:
+            raise Failure(f'{path}: expected current = "NAME" and tables [contexts.NAME], not {written!r}')
+    return found
+
+
+def _context(path: Path, name: str, settings: Any) -> Context:
+    where = f"{path}: [contexts.{name}]"
+    if not isinstance(settings, Mapping):
+        raise Failure(f'{where} is not a table with a line url = "quorate://HOST:PORT"')
+    values: dict[str, str] = {}
+    for written, value in settings.items():
+        key = _KEYS.get(written.strip().lower().replace("_", "-"))
+        if key is None:
+            raise Failure(f"{where}: unknown key {written!r}; the keys are {', '.join(_KEYS)}")
+        if not isinstance(value, str):
+            raise Failure(f"{where}: {written} = {value!r}: expected text in quotes")
+        is_file = key != "url" and value.strip()
+        values[key] = str(path.parent / Path(value.strip()).expanduser()) if is_file else value.strip()
+    if not values.get("url"):
+        raise Failure(f'{where}: the line url = "quorate://HOST:PORT" is missing')
+    return Context(name, **values)
+
+
+@contextmanager
+def changing_contexts() -> Iterator[Contexts]:
+    """The user's contexts, to change; they are saved at the end of the block. Changes of other processes wait
+    meanwhile."""
+    path = contexts_file()
+    if not path.is_absolute():
+        raise Failure("there is no home directory for the contexts; set XDG_CONFIG_HOME")
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(folder, fcntl.LOCK_EX)
+        contexts = read_contexts()
+        yield contexts
+        _save(path.resolve(), contexts)
+    finally:
+        os.close(folder)
+
+
+def _save(path: Path, contexts: Contexts) -> None:
+    """Replaces the file as a whole, so that another process never reads a part of it."""
+    lines = [_HEAD]
+    if contexts.current:
+        lines.append(f"current = {_quoted(contexts.current)}\n")
+    for one in contexts.named.values():
+        lines.append(f"\n[contexts.{_quoted(one.name)}]\n")
+        for key, name in _KEYS.items():
+            if (value := getattr(one, name)) is not None:
+                lines.append(f"{key} = {_quoted(value)}\n")
+    part = path.with_name(f".{path.name}.part")
+    part.unlink(missing_ok=True)  # A process that was killed may have left it.
+    try:
+        with open(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, _MODE), "w", encoding="utf-8") as file:
+            file.writelines(lines)
+            file.flush()
+            os.fsync(file.fileno())
+        part.replace(path)
+    finally:
+        part.unlink(missing_ok=True)
+
+
+def _quoted(text: str) -> str:
+    """A TOML string. It is written like one of JSON, except for one character."""
+    return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

@@ -1,0 +1,109 @@
+"""Help for a command or a group of them, as plain text."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import shutil
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
+from textwrap import dedent, wrap
+from typing import Any, Final
+
+from quorate.ops.cli.program import App, Argument, Command, Group
+
+WIDTH_MAX: Final = 100
+_NAMES_MAX: Final = 26
+"""Longer names have their text on the next line."""
+
+
+def help_of(found: App | Command, path: str) -> str:
+    """The help text of a command or group; ``path`` is its full name."""
+    width = min(shutil.get_terminal_size().columns, WIDTH_MAX)
+    parts = _group(found, path, width) if isinstance(found, App) else _command(found, width)
+    return "\n\n".join(parts) + "\n"
+
+
+def _group(app: App, path: str, width: int) -> Iterator[str]:
+    yield f"Usage: {path} COMMAND ..."
+    yield "\n".join(wrap(app.help, width))
+    room = _room(app)
+    for section, names in app.sections.items():
+        yield _section(section, "", [(name, app.about(name)) for name in names], width, room)
+    if app.notes:
+        yield "\n".join(wrap(app.notes, width))
+    yield f"'{path} COMMAND --help' explains a command."
+
+
+def _command(command: Command, width: int) -> Iterator[str]:
+    text, _ = read_doc(command.function.__doc__ or "")
+    helps = helps_of(command)
+    yield f"Usage: {command.usage.replace(command.path, f'{command.path} [OPTIONS]', 1)}"
+    yield from ("\n".join(wrap(paragraph, width)) for paragraph in text.split("\n\n"))
+    groups: dict[Group, list[tuple[str, str]]] = {}
+    for one in dict.fromkeys([*command.arguments, *command.options.values()]):
+        names = one.metavar if one.positional else ", ".join(sorted(one.names, key=len))
+        value = "" if one.positional or one.flag else f" {one.metavar}"
+        row = f"{names}{value}", f"{helps.get(one.field, '')}{_default(one)}"
+        if row[1]:
+            groups.setdefault(one.group, []).append(row)
+    for group in sorted(groups, key=lambda group: group.sort_key):
+        rows = groups[group]
+        yield _section(group.name, group.help, rows, width, _room(names for names, _ in rows))
+
+
+def helps_of(command: Command) -> dict[str, str]:
+    """The help for each argument and option, by field."""
+    _, helps = read_doc(command.function.__doc__ or "")
+    for bundle in command.bundles.values():
+        helps.update(_fields(bundle))
+    return helps
+
+
+def _default(one: Argument) -> str:
+    """The default value for help, if it is worth showing."""
+    if one.required or one.many or one.flag or one.show_default is False or one.default in (None, "", ()):
+        return ""
+    return f" Default: {one.show_default(one.default) if callable(one.show_default) else one.default}"
+
+
+def _room(names: Iterable[str]) -> int:
+    """The width of a column with these names. Those that are too long do not count."""
+    return max((len(name) for name in names if len(name) <= _NAMES_MAX), default=_NAMES_MAX)
+
+
+def _section(title: str, help: str, rows: Sequence[tuple[str, str]], width: int, room: int) -> str:
+    lines = [f"{title}:" if not help else f"{title} ({help}):"]
+    for names, text in rows:
+        wrapped = wrap(text, max(20, width - room - 4)) or [""]
+        if len(names) > room:
+            lines.append(f"  {names}")
+            names = ""
+        lines += [f"  {'' if at else names:{room}}  {part}".rstrip() for at, part in enumerate(wrapped)]
+    return "\n".join(lines)
+
+
+def read_doc(doc: str) -> tuple[str, dict[str, str]]:
+    """Splits a docstring into its text and the help for each parameter."""
+    text, _, section = inspect.cleandoc(doc).partition("\nParameters\n")
+    helps: dict[str, str] = {}
+    name = ""
+    for line in section.splitlines()[1:]:
+        if line.startswith(" "):
+            helps[name] = f"{helps[name]} {line.strip()}".strip()
+        elif line:
+            name = line
+            helps[name] = ""
+    return text.strip(), helps
+
+
+def _fields(bundle: type[Any]) -> dict[str, str]:
+    """The docstrings of a dataclass's fields."""
+    body = ast.parse(dedent(inspect.getsource(bundle))).body[0]
+    assert isinstance(body, ast.ClassDef)
+    base = bundle.__mro__[1]
+    found = {} if base is object else _fields(base)
+    for field, text in pairwise(body.body):
+        if isinstance(field, ast.AnnAssign) and isinstance(text, ast.Expr):
+            found[ast.unparse(field.target)] = " ".join(str(ast.literal_eval(text.value)).split())
+    return found

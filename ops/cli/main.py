@@ -1,0 +1,53 @@
+"""The entry point of ``quorate``. It imports little, so that it handles an early Ctrl-C."""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+
+
+def open_standard_streams() -> None:
+    """Opens closed standard streams to ``/dev/null``. Otherwise the next file or connection would get their
+    descriptors, and Python would set them to None."""
+    for descriptor in range(3):
+        try:
+            os.fstat(descriptor)
+        except OSError:
+            os.open(os.devnull, os.O_RDWR)  # takes the lowest number that is free: this one
+    for name, descriptor, mode in (("stdin", 0, "r"), ("stdout", 1, "w"), ("stderr", 2, "w")):
+        if getattr(sys, name) is None:
+            setattr(sys, name, open(descriptor, mode, closefd=False))  # noqa: SIM115  # open until the end
+
+
+def end_by_signals() -> None:
+    """Lets signals end this process if it is process 1, as in a container. For process 1, the system ignores
+    signals without a handler, so the container would be killed only after its whole time to stop."""
+    for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+        if signal.getsignal(number) is signal.SIG_DFL:
+            signal.signal(number, _end)
+
+
+def _end(number: int, frame: object) -> None:
+    """Does what the system does with other processes."""
+    os._exit(128 + number)
+
+
+def main() -> None:
+    """The console script. An interrupt while the program loads ends it silently: Python's own handler would
+    print a traceback."""
+    open_standard_streams()
+    is_first = os.getpid() == 1
+    if is_first:
+        end_by_signals()
+    handler = signal.getsignal(signal.SIGINT)
+    if handler is signal.default_int_handler:
+        signal.signal(signal.SIGINT, _end if is_first else signal.SIG_DFL)
+    from quorate.ops.cli.app import run
+
+    signal.signal(signal.SIGINT, handler)
+    sys.exit(run(sys.argv[1:]))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,103 @@
+"""Suggestions for commands and options that do not exist."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from difflib import get_close_matches
+from typing import Final
+
+from quorate.ops.cli.program import App, Command, UnknownOption, is_option
+from quorate.primitives.registry import TYPES
+
+_ALIKE: Final = (
+    ("items", "ls", "list", "show", "all", "keys", "members", "scan", "range", "entries", "elements"),
+    ("remove", "delete", "rm", "del", "erase", "unset", "end", "discard", "drop", "destroy", "srem", "hdel"),
+    ("get", "read", "show", "cat", "fetch", "peek", "print", "info", "describe", "leader", "hget", "lindex"),
+    ("put", "set", "write", "create", "store", "update", "add", "save", "new", "hset", "upsert"),
+    ("add", "increment", "incr", "inc", "increase", "insert", "append", "sadd", "plus"),
+    ("offer", "push", "append", "enqueue", "add", "send", "put", "rpush", "publish"),
+    ("take", "poll", "pop", "dequeue", "receive", "next", "lpop", "consume"),
+    ("run", "acquire", "lock", "campaign", "exec", "hold", "with", "lead"),
+    ("size", "count", "length", "len", "card", "scard", "llen"),
+    ("contains", "exists", "has", "ismember", "sismember", "index", "find"),
+    ("clear", "truncate", "empty", "flush", "purge", "reset"),
+    ("watch", "observe", "follow", "subscribe", "monitor", "tail", "top"),
+    ("cas", "compare-and-set", "compare-and-swap", "swap"),
+    ("dev", "start", "up", "cluster"),
+    ("serve", "server", "node", "daemon"),
+    ("status", "health", "ping", "endpoint", "nodes", "members"),
+)
+"""Synonyms, including the names that other tools use. Earlier ones in a line are suggested first."""
+_GROUPS: Final = tuple(found.commands for found in TYPES)
+"""The groups of commands for the types of primitives."""
+_SHOWN_MAX: Final = 3
+
+
+def unknown_command(program: App, app: App, path: str, word: str, rest: Sequence[str]) -> str:
+    """The message for ``word``, which is no command of ``app``; ``path`` is the group's full name."""
+    if is_option(word):
+        return f"unknown option {word}; options come after a command, and {path} --help lists the commands"
+    usages = _in_groups(program, path, word, rest) if app is program else _in_group(program, app, path, word)
+    if usages:
+        return f"there is no command {path} {word}; did you mean {', or '.join(usages)}?"
+    return f"there is no command {path} {word}; the commands are {', '.join(sorted(app))}"
+
+
+def _in_group(program: App, app: App, path: str, word: str) -> list[str]:
+    """Suggestions for an unknown command of a group: another one of the group, one of ``quorate primitive``,
+    or a command with the group's name, as for ``quorate set A B``."""
+    usages = [_usage(app, path, name) for name in _meant(app, word)[:1]]
+    if app.name in _GROUPS:
+        if word in ("ls", "list"):
+            usages.append(f"{program.name} primitive ls --type {app.name}")
+        elif "delete" in (word, *_synonyms(word)):
+            usages.append(f"{program.name} primitive delete NAME")
+    return usages or _of_types(program, app.name)
+
+
+def _in_groups(program: App, path: str, word: str, rest: Sequence[str]) -> list[str]:
+    """Suggestions for an unknown first word: another one, or a command of a group."""
+    near = get_close_matches(word, list(program), 1, 0.7)
+    if near:
+        return [shlex.join([path, near[0], *rest])]
+    usages = _of_types(program, word)
+    if not usages:
+        usages = [f"{path} {name}" for name in _synonyms(word) if name in program and name not in _GROUPS]
+    alike = (_of_types(program, name) for name in _synonyms(word))
+    return usages or next((found for found in alike if found), [])
+
+
+def _of_types(program: App, word: str) -> list[str]:
+    """The commands called ``word`` in the groups of all types."""
+    groups = [(f"{program.name} {name}", program.open(name)) for name in ("primitive", *_GROUPS)]
+    return [_usage(group, name, word) for name, group in groups if word in group][:_SHOWN_MAX]
+
+
+def _synonyms(word: str) -> list[str]:
+    word = word.lower()
+    return list(dict.fromkeys(name for line in _ALIKE if word in line for name in line if name != word))
+
+
+def _meant(app: App, word: str) -> list[str]:
+    """Commands of ``app`` with a similar spelling, then those with a similar meaning."""
+    near = get_close_matches(word.lower(), list(app), 1, 0.75)
+    return [*near, *(name for name in _synonyms(word) if name in app)]
+
+
+def _usage(app: App, path: str, name: str) -> str:
+    found = app.open(name)
+    return f"{path} {name} COMMAND" if isinstance(found, App) else Command(found, f"{path} {name}").usage
+
+
+def unknown_option(error: UnknownOption) -> str:
+    """The message for an unknown option: suggests a similar one, or ``--`` before a value with a dash."""
+    command = error.command
+    text = f"unknown option {error.name}"
+    near = get_close_matches(error.name, list(command.options), 1, 0.6)
+    if near and error.name.startswith("--"):
+        text += f"; did you mean {near[0]}?"
+    if len(error.typed) < len(command.arguments) or any(one.many for one in command.arguments):
+        line = shlex.join([*error.typed, "--", *(token for token in error.rest if token != "--")])
+        text += f"; put -- before a value that begins with a dash: {command.path} {line}"
+    return text

@@ -1,0 +1,303 @@
+"""Prints results to standard output in the formats ``table``, ``json``, ``jsonl`` and ``simple``.
+
+A command returns one answer or rows. Rows from a stream are printed as they come; ``table`` prints them in
+pages of :data:`PAGE_ROWS`.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeVar
+
+from quorate.ops.cli.exits import CONDITION, DONE, FAILED, USAGE, Failure, notice, one_line
+from quorate.ops.cli.tables import TextTable, numeric, printable, terminal_width
+from quorate.ops.cli.values import show, to_json
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.unreadable import Unreadable
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+Format = Literal["table", "json", "jsonl", "simple"]
+T = TypeVar("T")
+Row = Mapping[str, Any]
+
+PAGE_ROWS: Final = 1000
+"""Rows in a page of a table."""
+_QUOTED: Final = re.compile(r'^"|[\x00-\x1f\x7f-\x9f\u2028\u2029]')
+"""Texts that ``simple`` quotes: those with control characters, such as tabs and newlines, and those that
+begin with a quotation mark."""
+
+
+def brief(value: Any) -> str:
+    """A value in a table: yes or no, a dash for None, lists with commas."""
+    if value is None:
+        return "-"
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return ", ".join(map(brief, value)) if isinstance(value, list) else show(value)
+
+
+class Column(NamedTuple):
+    """A column of a table with its own format or title."""
+
+    name: str
+    show: Callable[[Any], str] = brief
+    title: str | None = None
+
+
+Columns = Sequence[str | Column]
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """A result that is one record. ``table`` and ``simple`` print the line ``plain``, or with ``parts`` the
+    fields of the record, or nothing."""
+
+    record: Row
+    plain: str | None = None
+    code: int = DONE
+    parts: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Rows:
+    """A result of many rows; ``table`` and ``simple`` print ``columns``."""
+
+    columns: Columns
+    rows: AsyncIterator[Row] | Sequence[Row]
+    code: int = DONE
+
+
+Result = Answer | Rows
+
+
+def met(record: Row, done: bool, *, as_: str = "done", otherwise: int = CONDITION) -> Answer:
+    """The answer of a conditional command: the exit code tells whether it was ``done``, in JSON also the
+    field ``as_``."""
+    return Answer({**record, as_: done}, code=DONE if done else otherwise)
+
+
+async def first(rows: AsyncIterator[T], limit: int | None) -> AsyncIterator[T]:
+    """The first ``limit`` rows, or all for None."""
+    count = 0
+    try:
+        async for row in rows:
+            yield row
+            count += 1
+            if count == limit:
+                return
+    finally:
+        if isinstance(rows, AsyncGenerator):
+            await rows.aclose()
+
+
+async def write_result(format: Format, result: Result) -> int:
+    """Prints a result. Returns the exit code."""
+    if isinstance(result, Answer):
+        write_one(format, result)
+    elif isinstance(result.rows, Sequence):
+        write_rows(format, result.columns, result.rows)
+    elif not await write_stream(format, result.columns, result.rows):
+        return FAILED
+    return result.code
+
+
+def write_one(format: Format, answer: Answer) -> None:
+    """Prints a result that is one record."""
+    if answer.parts:
+        write_record(format, answer.record)
+    else:
+        write_answer(format, answer.record, answer.plain)
+
+
+def check_writable(file: Path, what: str = "the page") -> None:
+    """Raises Failure if ``file`` cannot be written. A command calls it before long work; an existing file
+    stays as it is."""
+    from quorate.bench.runs.results import try_to_write  # which other commands need not load
+
+    try:
+        try_to_write(file)
+    except OSError as error:
+        raise Failure(f"{what} cannot be written: {one_line(error)}", USAGE) from None
+
+
+def write_line(text: str) -> None:
+    """Prints a line of data."""
+    sys.stdout.write(text + "\n")
+
+
+def write_answer(format: Format, answer: Row, plain: str | None = None) -> None:
+    """Prints one answer: all of it in JSON, otherwise the line ``plain``, if any."""
+    if format == "json":
+        write_line(to_json(answer, indent=2))
+    elif format == "jsonl":
+        write_line(to_json(answer))
+    elif plain is not None:
+        write_line(plain)
+
+
+def write_record(format: Format, record: Row) -> None:
+    """Prints the fields of a record: as a table of two columns, or as lines ``name<TAB>value``."""
+    if format in ("json", "jsonl"):
+        write_answer(format, record)
+    elif format == "simple":
+        for name, value in record.items():
+            write_line(f"{name}\t{quoted(show(value))}")
+    else:
+        table = TextTable(["", ""], sys.stdout.write, header=False, room=terminal_width())
+        table.add([name, brief(value)] for name, value in record.items())
+
+
+def write_rows(format: Format, columns: Columns, rows: Sequence[Row]) -> None:
+    """Prints rows; ``table`` and ``simple`` show ``columns``."""
+    if format == "json":
+        write_line(to_json(list(rows), indent=2))
+    elif format == "jsonl":
+        for row in rows:
+            write_line(to_json(row))
+    elif format == "simple":
+        for row in rows:
+            write_line("\t".join(_simple(column, row) for column in columns))
+    else:
+        table = TextTable(_titles(columns), sys.stdout.write, room=terminal_width())
+        table.add(_cells(columns, row) for row in rows)
+
+
+@dataclass(frozen=True, slots=True)
+class Live:
+    """The format of rows that come one by one: ``line`` is for ``table``; ``simple`` prints ``columns``,
+    unless it has its own function."""
+
+    line: Callable[[Row], str]
+    columns: Columns = ()
+    simple: Callable[[Row], str] | None = None
+
+
+class LiveWriter:
+    """Prints each row at once. A context manager, because JSON needs a closing bracket."""
+
+    def __init__(self, format: Format, live: Live) -> None:
+        self._format: Final = format
+        self._live: Final = live
+        self._count = 0
+
+    async def write(self, row: Row) -> None:
+        """Prints a row."""
+        if not _readable(row):
+            return
+        if self._format == "table":
+            write_line(self._live.line(row))
+        elif self._format == "simple" and self._live.simple is not None:
+            write_line(self._live.simple(row))
+        elif self._format == "json":
+            sys.stdout.write((",\n  " if self._count else "[\n  ") + to_json(row))
+        else:
+            write_rows(self._format, self._live.columns, [row])
+        sys.stdout.flush()
+        self._count += 1
+
+    def __enter__(self) -> LiveWriter:
+        return self
+
+    def __exit__(self, *raised: object) -> None:
+        if self._format == "json":
+            write_line("\n]" if self._count else "[]")
+
+
+async def write_stream(format: Format, columns: Columns, rows: AsyncIterator[Row]) -> bool:
+    """Prints rows as they come. Returns False if one could not be decoded; standard error names it."""
+    whole = True
+    begun = False
+    page: list[Row] = []
+    room = terminal_width()
+    table = TextTable(_titles(columns), sys.stdout.write, room=room) if format == "table" else None
+    async for row in rows:
+        if not _readable(row):
+            whole = False
+        elif table is not None:
+            page.append(row)
+            if len(page) == PAGE_ROWS:
+                table.add(_cells(columns, one) for one in page)
+                page.clear()
+        elif format == "json":
+            sys.stdout.write((",\n  " if begun else "[\n  ") + to_json(row))
+            begun = True
+        else:
+            write_rows(format, columns, [row])
+    if table is not None:
+        table.add(_cells(columns, one) for one in page)
+    elif format == "json":
+        write_line("\n]" if begun else "[]")
+    return whole
+
+
+def _readable(row: Row) -> bool:
+    """Whether all values of ``row`` could be decoded. Reports one that could not on standard error."""
+    for name, value in row.items():
+        if isinstance(value, Unreadable):
+            key = row.get("key")
+            where = "" if name == "key" or key is None else f"{printable(show(key))}: "
+            stored = f" (its bytes: {value.data.hex()})" if name == "key" else ""
+            notice(f"{where}{printable(str(value))}{stored}")
+            return False
+    return True
+
+
+def quoted(text: str) -> str:
+    """``text`` as a column of ``simple``: a JSON string if it contains a tab or newline, or begins with a
+    quotation mark. So a reader decodes columns that begin with a quotation mark, and no others."""
+    return to_json(text) if _QUOTED.search(text) else text
+
+
+def _simple(column: str | Column, row: Row) -> str:
+    if isinstance(column, str):
+        return _plain(row.get(column))
+    value = row.get(column.name)
+    return quoted(",".join(map(show, value))) if isinstance(value, list) else _plain(value)
+
+
+def _plain(value: Any) -> str:
+    """A value as a column of ``simple``."""
+    return quoted(value) if isinstance(value, str) else to_json(value)
+
+
+def _titles(columns: Columns) -> list[str]:
+    return [column if isinstance(column, str) else column.title or column.name for column in columns]
+
+
+def _cells(columns: Columns, row: Row) -> list[str]:
+    return [
+        show(row.get(column, "")) if isinstance(column, str) else column.show(row.get(column.name))
+        for column in columns
+    ]
+
+
+def simple_rows(columns: Columns, rows: Sequence[Row]) -> str:
+    """Rows in the format ``simple``."""
+    return "\n".join("\t".join(_simple(column, row) for column in columns) for row in rows)
+
+
+def make_table(columns: Columns, rows: Sequence[Row]) -> Table:
+    """A table for rich."""
+    from rich import box
+    from rich.table import Table
+    from rich.text import Text
+
+    cells = [_cells(columns, row) for row in rows]
+    table = Table(box=box.SIMPLE_HEAD, pad_edge=False, show_edge=False)
+    for title, number in zip(_titles(columns), numeric(len(columns), cells), strict=True):
+        table.add_column(title, overflow="fold", justify="right" if number else "left")
+    for row in cells:
+        table.add_row(*(Text(printable(cell)) for cell in row))
+    return table
+
+
+def tell_position(position: Position | None) -> None:
+    """Prints to standard error the position for ``watch --position`` and ``--read causal:``."""
+    if position is not None:
+        sys.stderr.write(f"position: {position}\n")

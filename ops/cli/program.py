@@ -1,0 +1,345 @@
+"""Parses command lines: groups of commands, and commands with their arguments and options.
+
+A command is a function. Its parameters before ``*`` are arguments, all others are options. ``Annotated``
+types carry a :class:`Parameter` that tells how to parse a token. A command can be given by its import path;
+it is then imported when it is used.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from importlib import import_module
+from pathlib import Path
+from types import NoneType, UnionType
+from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
+
+from quorate.ops.cli.exits import UsageError
+
+T = TypeVar("T")
+
+_TRUTH: Final = {"true": True, "yes": True, "1": True, "false": False, "no": False, "0": False}
+_METAVARS: Final[dict[Any, str]] = {Path: "FILE"}
+_COMMANDS: Final = "quorate.ops.commands"
+"""The package for relative import paths of commands."""
+_SLICE: Final = re.compile(r"-\d+(:-?\d*){1,2}")
+
+
+class Verbatim(str):
+    """A token after ``--``. It becomes a plain ``str`` unless the parameter has its own ``read``."""
+
+    __slots__ = ()
+
+
+class Group:
+    """A heading in help with its options. Only one option of an ``exclusive`` group may be given."""
+
+    def __init__(self, name: str, *, help: str = "", exclusive: bool = False, sort_key: int = 0) -> None:
+        self.name: Final = name
+        self.help: Final = help
+        self.exclusive: Final = exclusive
+        self.sort_key: Final = sort_key
+
+
+ARGUMENTS: Final = Group("Arguments", sort_key=-20)
+OPTIONS: Final = Group("Options", sort_key=-10)
+
+
+class Parameter:
+    """In an ``Annotated`` type, sets the name, parser and help of an argument or option; the last one that
+    sets a field wins. As a decorator of a dataclass, it makes a bundle: a command with a parameter of that
+    type has an option for each field."""
+
+    def __init__(
+        self, *, name: str | Sequence[str] | None = None, read: Callable[[str], Any] | None = None,
+        metavar: str | None = None, value: str | None = None, group: Group | None = None,
+        show_default: Callable[[Any], str] | bool | None = None, repeats: bool | None = None,
+        offers: str | None = None,
+    ) -> None:
+        self.name: Final = name
+        self.read: Final = read
+        self.metavar: Final = metavar
+        self.value: Final = value
+        """The placeholder for an option's value in help. Arguments show their own name."""
+        self.group: Final = group
+        self.show_default: Final = show_default
+        self.repeats: Final = repeats
+        """Whether the option may be given several times. The function then gets a tuple."""
+        self.offers: Final = offers
+        """Names that shells complete, such as "node" or "primitive"; see ``quorate.ops.cli.names``."""
+
+    def __call__(self, bundle: type[Any]) -> Any:
+        """Makes a dataclass a bundle of options."""
+        _BUNDLES[bundle] = self
+        return bundle
+
+
+_BUNDLES: Final[dict[type[Any], Parameter]] = {}
+
+
+class Argument:
+    """One argument or option of a command."""
+
+    def __init__(
+        self, declared: inspect.Parameter, hint: Any, bundle: str | None = None, *above: Parameter
+    ) -> None:
+        marks: list[Parameter] = []
+        while get_origin(hint) in (Annotated, Union, UnionType):
+            if get_origin(hint) is Annotated:
+                hint, *more = get_args(hint)
+                marks[:0] = [mark for mark in more if isinstance(mark, Parameter)]
+            else:
+                hint = next(part for part in get_args(hint) if part is not NoneType)
+
+        def setting(attribute: str) -> Any:
+            """The attribute's value in the last mark that sets it, or else in the bundle."""
+            found = (getattr(mark, attribute) for mark in (*reversed(marks), *above))
+            return next((value for value in found if value is not None), None)
+
+        self.field: Final = declared.name
+        self.bundle: Final = bundle
+        """The function's parameter for the bundle that the option belongs to, if any."""
+        self.default: Final = declared.default
+        self.positional: Final = declared.kind is not declared.KEYWORD_ONLY
+        self.many: Final = declared.kind is declared.VAR_POSITIONAL
+        self.required: Final = declared.default is declared.empty and not self.many
+        self.flag: Final = hint is bool
+        self.choices: Final = get_args(hint) if get_origin(hint) is Literal else ()
+        self.show_default: Final = setting("show_default")
+        self.group: Final[Group] = setting("group") or (ARGUMENTS if self.positional else OPTIONS)
+        self.repeats: Final = bool(setting("repeats"))
+        self.offers: Final[str] = setting("offers") or ""
+        self.type: Final = hint
+        self._read: Final = setting("read") or (str if self.choices else hint)
+        name = setting("name")
+        plain = f"--{declared.name.strip('_').replace('_', '-')}"
+        self.names: Final = (plain,) if name is None else (name,) if isinstance(name, str) else tuple(name)
+        self.metavar: Final[str] = (
+            setting("metavar") or (not self.positional and (setting("value") or "|".join(self.choices)))
+            or _METAVARS.get(hint) or declared.name.strip("_").upper().replace("_", "-")
+        )
+
+    @property
+    def usage(self) -> str:
+        """The argument or option in a usage line."""
+        if self.many:
+            return self.metavar if " " in self.metavar else f"[{self.metavar}...]"
+        if self.positional:
+            return self.metavar if self.required else f"[{self.metavar}]"
+        return f"{self.names[0]} {self.metavar}"
+
+    def read(self, text: str, name: str | None = None) -> Any:
+        """Parses ``text``; ``name`` is the option's name as typed. Raises UsageError."""
+        if self.choices and text not in self.choices:
+            choices = ", ".join(self.choices)
+            raise UsageError(f"invalid value {text!r} for {name or self.metavar}; choose from {choices}")
+        try:
+            return self._read(text)
+        except ValueError as error:
+            raise UsageError(str(error) if name is None else f"invalid value for {name}: {error}") from None
+
+
+class UnknownOption(UsageError):
+    """An unknown option. ``typed`` are the arguments before it, ``rest`` is the option and all after it."""
+
+    def __init__(self, command: Command, name: str, typed: Sequence[str], rest: Sequence[str]) -> None:
+        super().__init__(f"unknown option {name}")
+        self.command: Final = command
+        self.name: Final = name
+        self.typed: Final = typed
+        self.rest: Final = rest
+
+
+class Command:
+    """A function with its arguments and options."""
+
+    def __init__(self, function: Callable[..., Any], path: str) -> None:
+        self.function: Final = function
+        self.path: Final = path
+        """The program's name and all words that name the command."""
+        self.arguments: Final[list[Argument]] = []
+        self.options: Final[dict[str, Argument]] = {}
+        self.bundles: Final[dict[str, type[Any]]] = {}
+        """Dataclasses whose fields are options, by parameter name."""
+        hints = get_type_hints(function, include_extras=True)
+        for declared in inspect.signature(function).parameters.values():
+            hint = hints[declared.name]
+            if hint in _BUNDLES:
+                self.bundles[declared.name] = hint
+                fields = get_type_hints(hint, include_extras=True)
+                for field in inspect.signature(hint).parameters.values():
+                    self._add(Argument(field, fields[field.name], declared.name, _BUNDLES[hint]))
+            else:
+                self._add(Argument(declared, hint))
+
+    def _add(self, one: Argument) -> None:
+        if one.positional:
+            self.arguments.append(one)
+        else:
+            self.options.update(dict.fromkeys(one.names, one))
+
+    @property
+    def usage(self) -> str:
+        """A line with the arguments and the required options."""
+        needed = [one.usage for one in dict.fromkeys(self.options.values()) if one.required]
+        return " ".join([self.path, *needed, *(one.usage for one in self.arguments)])
+
+    def bind(self, tokens: Sequence[str]) -> tuple[list[Any], dict[str, Any]]:
+        """Parses ``tokens`` into positional and keyword arguments of the function. Raises UsageError."""
+        typed, given = self._sort(list(tokens))
+        self._check_exclusive(given)
+        named: dict[str, Any] = {}
+        parts: dict[str, dict[str, Any]] = {name: {} for name in self.bundles}
+        for option in dict.fromkeys(self.options.values()):
+            if option in given:
+                into = named if option.bundle is None else parts[option.bundle]
+                into[option.field] = given[option][1]
+            elif option.required:
+                raise UsageError(f"{option.names[0]} is missing; usage: {self.usage}")
+        named.update({name: bundle(**parts[name]) for name, bundle in self.bundles.items()})
+        return self._positional(typed), named
+
+    def _sort(self, tokens: list[str]) -> tuple[list[str], dict[Argument, tuple[str, Any]]]:
+        """The arguments as typed, and for each option its name as typed and its value."""
+        typed: list[str] = []
+        given: dict[Argument, tuple[str, Any]] = {}
+        at = 0
+        while at < len(tokens):
+            token = tokens[at]
+            at += 1
+            if token == "--":
+                return [*typed, *map(Verbatim, tokens[at:])], given
+            if not is_option(token):
+                typed.append(token)
+                continue
+            name, text = self.split(token)
+            option = self.options.get(name)
+            if option is None:
+                raise UnknownOption(self, name, typed, tokens[at - 1 :])
+            if option in given and not option.repeats:
+                raise UsageError(f"{name} is given twice")
+            if option.flag:
+                if text is not None and text.lower() not in _TRUTH:
+                    raise UsageError(f"{name} takes no value")
+                given[option] = name, text is None or _TRUTH[text.lower()]
+                continue
+            if text is None:
+                if at == len(tokens) or is_option(tokens[at]):
+                    follows = at < len(tokens) and tokens[at] != "--"
+                    hint = f"; if {tokens[at]} is the value, write {name}={tokens[at]}" if follows else ""
+                    raise UsageError(f"{name} needs a value{hint}")
+                text = tokens[at]
+                at += 1
+            value = option.read(text, name)
+            if option.repeats:
+                value = (*given.get(option, (name, ()))[1], value)
+            given[option] = name, value
+        return typed, given
+
+    def split(self, token: str) -> tuple[str, str | None]:
+        """An option's name, and its value if it has the form ``--ttl=3``, ``-w=json`` or ``-wjson``."""
+        name, sign, text = token.partition("=")
+        if token.startswith("--"):
+            return name.replace("_", "-"), text if sign else None
+        if len(name) > 2 and name[:2] in self.options:
+            return token[:2], token[2:]
+        return name, text if sign else None
+
+    def _check_exclusive(self, given: Mapping[Argument, tuple[str, Any]]) -> None:
+        groups: dict[Group, list[str]] = {}
+        for option, (name, _) in given.items():
+            if option.group.exclusive:
+                groups.setdefault(option.group, []).append(name)
+        for names in groups.values():
+            if len(names) > 1:
+                raise UsageError(f"{' and '.join(names)} cannot be used together")
+
+    def _positional(self, typed: list[str]) -> list[Any]:
+        values: list[Any] = []
+        for one in self.arguments:
+            if one.many:
+                return values + [one.read(text) for text in typed]
+            if typed:
+                values.append(one.read(typed.pop(0)))
+            elif one.required:
+                raise UsageError(f"{one.metavar} is missing; usage: {self.usage}")
+        if typed:
+            raise UsageError(f"unexpected argument {typed[0]!r}; usage: {self.usage}")
+        return values
+
+
+class App:
+    """A group of commands, or the whole program."""
+
+    def __init__(self, name: str, *, help: str = "", notes: str = "") -> None:
+        """``notes`` follow the commands in the help text."""
+        self.name: Final = name
+        self.help: Final = help
+        self.notes: Final = notes
+        self.sections: Final[dict[str, list[str]]] = {}
+        """The names of the commands below each heading of the help text."""
+        self._commands: Final[dict[str, tuple[Any, str | None]]] = {}
+
+    def command(
+        self, target: T, /, *, name: str | None = None, help: str | None = None, section: str = "Commands"
+    ) -> T:
+        """Adds a function, a group, the import path of either, or a :class:`Lazily`. Also a decorator."""
+        if name is None:
+            name = target.name if isinstance(target, App) else _name(target)
+        self._commands[name] = target, help
+        self.sections.setdefault(section, []).append(name)
+        return target
+
+    def __iter__(self) -> Iterator[str]:
+        """The names of its commands."""
+        return iter(self._commands)
+
+    def __contains__(self, name: object) -> bool:
+        """Whether it has such a command."""
+        return name in self._commands
+
+    def about(self, name: str) -> str:
+        """A sentence about a command."""
+        target, help = self._commands[name]
+        return help or (target.help if isinstance(target, App) else summary(target))
+
+    def open(self, name: str) -> Any:
+        """A command's function, or a group. Imports it if it is given by its path, as in
+        ``.tools.bench:app``."""
+        target, _ = self._commands[name]
+        if isinstance(target, str):
+            module, _, attribute = target.partition(":")
+            target = getattr(import_module(module, _COMMANDS), attribute)
+        return target.make() if isinstance(target, Lazily) else target
+
+
+class Lazily:
+    """A command whose function is made when the command is used."""
+
+    def __init__(self, make: Callable[[], Callable[..., Any]], name: str, doc: str | None) -> None:
+        self.make: Final = make
+        self.__name__ = name
+        self.__doc__ = doc
+
+
+def _name(function: Any) -> str:
+    name: str = function.__name__
+    return name.rstrip("_").replace("_", "-")
+
+
+def is_option(token: str) -> bool:
+    """Whether a token looks like an option; negative numbers and ``-`` do not."""
+    if len(token) < 2 or not token.startswith("-") or _SLICE.fullmatch(token):
+        return False
+    try:
+        complex(token)
+    except ValueError:
+        return True
+    return token.lower() == "-j"
+
+
+def summary(function: Any) -> str:
+    """The first sentence of its docstring."""
+    text = " ".join(inspect.cleandoc(function.__doc__ or "").partition("\n\n")[0].split())
+    return text.partition(". ")[0].removesuffix(".") + "."

@@ -1,0 +1,119 @@
+"""Values and lines that come from a file (``@FILE``) or from standard input (``-``)."""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import sys
+from typing import Final
+
+from quorate.ops.cli.exits import UsageError, notice, one_line
+from quorate.ops.cli.program import Verbatim
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+
+READ_MAX: Final = 16 * VALUE_BYTES_MAX
+"""Most bytes to read. JSON can be several times as long as the encoded value."""
+_SHOWN_MAX: Final = 60
+"""Most characters of a text that a message shows."""
+_STANDARD_INPUT: Final = ("-", "@-")
+_PATH: Final = re.compile(r"\S*[/.]\S*")
+"""Names that mean a file even if it does not exist: ``cert.pem``, but not ``alice``."""
+_MARKS: Final = (
+    (codecs.BOM_UTF8, "utf-8"), (codecs.BOM_UTF32_LE, "utf-32-le"), (codecs.BOM_UTF32_BE, "utf-32-be"),
+    (codecs.BOM_UTF16_LE, "utf-16-le"), (codecs.BOM_UTF16_BE, "utf-16-be"),
+)
+
+
+class Source:
+    """Bytes, and the name of their source for messages."""
+
+    def __init__(self, name: str, data: bytes) -> None:
+        self.name: Final = name
+        self.data: Final = data
+        if not data:
+            raise UsageError(f"{name} is empty; to store empty text, type ''")
+        if len(data) > READ_MAX:
+            raise UsageError(f"{name} is too large: a value can have at most {VALUE_BYTES_MAX:,} bytes")
+
+    def text(self) -> str:
+        """Decodes the bytes as UTF-8, or as their byte order mark says. Drops the newline at the end, so that
+        the output of ``get`` can be stored again. Raises UsageError."""
+        text = _decoded(self.name, self.data, "to store its bytes, add --value-as bytes")
+        return text.removesuffix("\n").removesuffix("\r")
+
+
+def _decoded(name: str, data: bytes, remedy: str) -> str:
+    mark, encoding = next((one for one in _MARKS if data.startswith(one[0])), (b"", "utf-8"))
+    try:
+        text = data[len(mark) :].decode(encoding)
+    except UnicodeDecodeError as error:
+        reason = f"byte {error.start + len(mark):,} is not {encoding.upper()}"
+        raise UsageError(f"{name} is not text: {reason}; {remedy}") from None
+    if "\0" in text:
+        raise UsageError(f"{name} is not text: it contains zero bytes; {remedy}")
+    return text
+
+
+def is_input(typed: str | None) -> bool:
+    """Whether an argument means standard input."""
+    return typed in _STANDARD_INPUT and not isinstance(typed, Verbatim)
+
+
+def source(typed: str) -> Source | None:
+    """Reads the file or standard input that ``typed`` names. None if ``typed`` is the value itself, like
+    everything after ``--``. Raises UsageError."""
+    if isinstance(typed, Verbatim) or typed == "@":
+        return None
+    if is_input(typed):
+        return Source("standard input", _standard_input("value"))
+    if not typed.startswith("@"):
+        return None
+    return _file(typed[1:])
+
+
+def read_lines(typed: str, what: str) -> tuple[str, list[str]]:
+    """Reads ``what``, such as "steps", from standard input (``-``) or a file (``@FILE``). Returns the name of
+    the source, and its lines. Raises UsageError."""
+    is_file = typed not in _STANDARD_INPUT
+    name = typed[1:] if is_file else "standard input"
+    if not name:
+        raise UsageError(f"@ names no file; write @FILE, or - to read the {what} from standard input")
+    try:
+        data = _read(name) if is_file else _standard_input(what)
+    except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
+        raise UsageError(f"cannot read the {what}: {one_line(error)}") from None
+    if len(data) > READ_MAX:
+        raise UsageError(f"{name} is too large: the {what} can have at most {READ_MAX:,} bytes")
+    return name, re.split(r"\r\n?|\n", _decoded(name, data, "save it as UTF-8"))
+
+
+def _read(name: str) -> bytes:
+    with open(os.path.expanduser(name), "rb") as file:
+        return file.read(READ_MAX + 1)
+
+
+def _standard_input(what: str) -> bytes:
+    if sys.stdin is None:
+        raise UsageError(f"cannot read the {what}: standard input is closed")
+    if sys.stdin.isatty():
+        notice(f"type the {what}, then Ctrl-D on a new line")
+    return sys.stdin.buffer.read(READ_MAX + 1)
+
+
+def _short(text: str) -> str:
+    return repr(text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}…")
+
+
+def _file(name: str) -> Source | None:
+    try:
+        data = _read(name)
+    except (OSError, ValueError) as error:  # ValueError: no file can have such a name.
+        if _PATH.fullmatch(name):
+            hint = f"to store the text @{name}, add --text"
+            raise UsageError(f"cannot read the value: {one_line(error)}; {hint}") from None
+        notice(f"there is no file {_short(name)}, so the text is the value; --text avoids this message")
+        return None
+    if not _PATH.fullmatch(name):
+        notice(f"read the value from the file {name!r}; to store the text '@{name}', add --text")
+    return Source(name, data)

@@ -1,0 +1,112 @@
+"""Splits a step of ``quorate transact`` into words: as a shell does, except that JSON stays as it is typed.
+
+A shell would drop the quotes of ``{"age": 3}`` and split it at the space. So an object or a list that begins
+a word, or follows its first ``=``, is one word. If it is not valid JSON and has quotes, the step is refused.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Final
+
+from quorate.ops.cli.values import DoubleQuoted
+
+_SPACES: Final = " \t\r\n"
+_GAP: Final = re.compile(r"[ \t\r\n]*")
+_WORD: Final = re.compile(
+    r"""(?: [^ \t\r\n'"\\]+ | \\. | '[^']*' | "[^"\\]*(?:\\.[^"\\]*)*" )*""", re.S | re.X
+)
+"""A word of a shell, with its quotes."""
+_QUOTED: Final = re.compile(r"""\\(.) | '([^']*)' | "([^"\\]*(?:\\.[^"\\]*)*)" """, re.S | re.X)
+"""A part of such a word that is escaped, in single quotes, or in double quotes."""
+_BEFORE_JSON: Final = re.compile(r"""(?: [^ \t\r\n'"\\={\[]+ = )? (?= [{\[] )""", re.X)
+"""What a word has before an object or a list: nothing, or something like ``--option=``."""
+_DECODER: Final = json.JSONDecoder(parse_int=str)
+"""It only finds where JSON ends, so it converts no long numbers."""
+
+
+def split_step(text: str) -> list[str]:
+    """Returns the words of a step. Raises ValueError."""
+    words: list[str] = []
+    at = _behind(_GAP, text, 0)
+    while at < len(text):
+        word, end = _word(text, at)
+        words.append(word)
+        at = _behind(_GAP, text, end)
+    return words
+
+
+def _behind(pattern: re.Pattern[str], text: str, at: int) -> int:
+    found = pattern.match(text, at)
+    return at if found is None else found.end()
+
+
+def _word(text: str, at: int) -> tuple[str, int]:
+    """The word that begins at ``at``, and where it ends."""
+    before = _BEFORE_JSON.match(text, at)
+    if before is None:
+        return _shell_word(text, at)
+    start = before.end()
+    try:
+        end = _json_end(text, start)
+    except json.JSONDecodeError as error:
+        if not _has_quotes(text, start) or _is_quoted_json(text, start):
+            return _shell_word(text, at)
+        reason = f"{error.msg[:1].lower()}{error.msg[1:].removesuffix(' at')} at character {error.pos + 1}"
+        raise ValueError(
+            f"the JSON is not valid ({reason}); correct it, or put all of it in quotes to store it as text"
+        ) from None
+    return text[at:end], end
+
+
+def _json_end(text: str, start: int) -> int:
+    """Where the word of JSON ends that begins at ``start``. Raises JSONDecodeError if there is none."""
+    try:
+        end = _DECODER.raw_decode(text, start)[1]
+    except RecursionError:
+        raise ValueError("the JSON is nested too deeply") from None
+    if end < len(text) and text[end] not in _SPACES:
+        raise json.JSONDecodeError("Expecting a space", text, end)
+    return end
+
+
+def _has_quotes(text: str, start: int) -> bool:
+    """Whether the brackets that open at ``start`` contain a quote that a shell would drop."""
+    depth = 0
+    for found in re.finditer(r"\\.|[][{}'\"]", text[start:], re.S):
+        mark = found[0]
+        if mark in "'\"":
+            # A bracket that never closes may be text, and the quote may belong to a later word.
+            is_in_word = start + found.start() <= _behind(_WORD, text, start)
+            return is_in_word or any(bracket in text[start + found.end() :] for bracket in "]}")
+        depth += (mark in "[{") - (mark in "]}")
+        if not depth:
+            break
+    return False
+
+
+def _is_quoted_json(text: str, start: int) -> bool:
+    """Whether the word is JSON whose own quotes are protected as in a shell, such as ``['"a b"']``."""
+    try:
+        word = _shell_word(text, start)[0]
+        _json_end(word, 0)
+    except ValueError:
+        return False
+    return '"' in word
+
+
+def _shell_word(text: str, at: int) -> tuple[str, int]:
+    end = _behind(_WORD, text, at)
+    if end < len(text) and text[end] not in _SPACES:
+        raise ValueError(
+            "no character follows the backslash" if text[end] == "\\" else "no closing quotation"
+        )
+    typed = text[at:end]
+    word = _QUOTED.sub(_unquoted, typed)
+    return (DoubleQuoted.of(word, typed) if typed.startswith('"') else word), end
+
+
+def _unquoted(found: re.Match[str]) -> str:
+    escaped, single, double = found.groups()
+    return (escaped or single) if double is None else re.sub(r'\\(["\\])', r"\1", double)

@@ -1,0 +1,45 @@
+"""Reads TOML files that people write by hand.
+
+It accepts common variations: UTF-16, byte order marks, any line ends, and keys with capitals or underscores.
+"""
+
+from __future__ import annotations
+
+import tomllib
+from pathlib import Path
+from typing import Any
+
+from quorate.ops.cli.exits import Failure
+from quorate.router.texts import decode_text, encoding_of
+
+
+def read_table(path: Path) -> dict[str, Any]:
+    """The contents of a file, with its keys as written. Raises Failure."""
+    try:
+        content = path.read_bytes()
+    except OSError as error:
+        raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
+    text = _decoded(path, content).replace("\r\n", "\n").replace("\r", "\n")
+    try:
+        return tomllib.loads(text)
+    except tomllib.TOMLDecodeError as error:
+        reason = " ".join(str(error).split())
+        if "\N{NO-BREAK SPACE}" in text:
+            reason += "; replace its no-break spaces, which often come from a web page, with plain spaces"
+        elif reason.startswith("Invalid value"):
+            reason += '; write text in straight quotes: name = "n1"'
+        raise Failure(f"{path} is not TOML: {reason}") from None
+
+
+def key_of(written: str) -> str:
+    """The name of a key, which may be written with capitals and underscores."""
+    return written.strip().lower().replace("_", "-")
+
+
+def _decoded(path: Path, content: bytes) -> str:
+    try:
+        return decode_text(content)
+    except UnicodeDecodeError as error:
+        encoding = encoding_of(content).removesuffix("-sig")
+        line = content.count(b"\n", 0, error.start) + 1
+        raise Failure(f"{path} is not {encoding.upper()} text in line {line}; save it as UTF-8") from None

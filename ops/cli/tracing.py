@@ -1,0 +1,50 @@
+"""Whether commands trace their calls, and the span in which they run. Both are in the environment."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+from quorate.ops.cli.exits import UsageError
+
+VARIABLE: Final = "QUORATE_TRACING"
+_PARENT: Final = "TRACEPARENT"
+
+
+def share_of_traces() -> float | None:
+    """The share of calls that begin a trace, as ``quorate.connect`` takes it; None if nothing is traced.
+    Makes the span that ``TRACEPARENT`` names the current one."""
+    given = os.environ.get(VARIABLE, "").strip()
+    if not given:
+        return None
+    try:
+        share = float(given)
+    except ValueError:
+        share = -1.0
+    if not 0 <= share <= 1:
+        raise UsageError(f"{VARIABLE}={given}: expected the share of calls to trace, from 0 to 1")
+    parent = os.environ.get(_PARENT, "").strip()
+    if parent:
+        _enter(parent)
+    return share
+
+
+def _enter(parent: str) -> None:
+    try:
+        from opentelemetry import context
+        from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
+    except ImportError:
+        return  # The client names what is missing.
+    context.attach(TraceContextTextMapPropagator().extract({"traceparent": parent}))
+
+
+def export_traces() -> None:
+    """Exports the spans that were made, and waits as long as the exporter does for a collector. A process
+    that holds a lock for a command ends without the functions that Python runs at exit."""
+    from opentelemetry.sdk.trace import TracerProvider
+
+    from quorate.router.client.exporting import tracer_provider
+
+    provider = tracer_provider()
+    if isinstance(provider, TracerProvider):
+        provider.force_flush()

@@ -1,0 +1,260 @@
+"""Parses and prints values, keys, durations and sizes."""
+
+from __future__ import annotations
+
+import base64
+import json
+import math
+import os
+import re
+import shlex
+from datetime import datetime
+from typing import Any, Final, NoReturn
+
+from quorate.ops.cli.exits import UsageError, notice
+from quorate.ops.cli.sources import source
+from quorate.primitives.errors import BadPosition
+from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL, Causal, ReadLevel, Stale
+from quorate.primitives.wire.codec import Key, encode_key, encode_value
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.unreadable import Unreadable
+
+_UNITS: Final = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+_WHOLE_LENGTH_MAX: Final = 4000
+"""Python refuses to convert longer numbers."""
+_WHOLE: Final = re.compile(r"[+-]?[0-9]+")
+_SIZES: Final = ("B", "KiB", "MiB", "GiB", "TiB")
+_LEVELS: Final = {"linearizable": LINEARIZABLE, "sequential": SEQUENTIAL}
+READ_LEVELS: Final = "linearizable, sequential, stale:DURATION or causal:POSITION"
+_MEANT_AS_JSON: Final = re.compile(
+    r"""\s*+(?: [{\[] | -?(?:NaN|Infinity)\s*+$ |
+    (?: (?>/\*.*?\*/)\s*+ | (?://|\#|```)[^\n]*+\n\s*+ )++ (?: \{ | \[[\s\d"\[\]{-] ) )""",
+    re.DOTALL | re.VERBOSE,
+)
+"""The beginning of a text that was probably meant as JSON: as an object or a list, perhaps behind comments or
+the fence of a code block, or as a number that JSON lacks."""
+_DURATION: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)?")
+
+
+class _NotInJson(json.JSONDecodeError):
+    """A number that JSON lacks. Python's parser does not tell where it stands."""
+
+
+class DoubleQuoted(str):
+    """A word of a transaction's step that was typed in double quotes, so it may have been meant as JSON."""
+
+    typed: str
+    """The word with its quotes."""
+
+    @classmethod
+    def of(cls, word: str, typed: str) -> DoubleQuoted:
+        """The ``word`` that a shell makes of ``typed``."""
+        quoted = cls(word)
+        quoted.typed = typed
+        return quoted
+
+    def compare(self, value: Any) -> None:
+        """Warns if the word is read as ``value``, and is another text in JSON."""
+        try:
+            text = json.loads(self.typed)
+        except ValueError:
+            return
+        if text != value and not isinstance(value, dict | list):
+            read = f"{self.typed} is read as {to_json(value)}, since its quotes work as in a shell"
+            notice(f"{read}; for the text in JSON, write {shlex.quote(self.typed)}")
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise _NotInJson(f"{name} is not JSON", name, 0)
+
+
+def parse_value(typed: str, *, as_text: bool = False, value_as: str = "json") -> Any:
+    """The value of an argument. Raises :class:`UsageError` if it cannot be read or stored.
+
+    ``-`` reads standard input and ``@FILE`` reads a file, except after ``--``. ``value_as="json"`` takes what
+    is not JSON as text. With ``as_text`` the argument itself is the value.
+    """
+    found = None if as_text else source(typed)
+    value: Any
+    if value_as == "bytes" and not as_text:
+        value = os.fsencode(typed) if found is None else found.data
+    else:
+        value = str(typed) if found is None else found.text()
+        if value_as == "json" and not as_text:
+            value = _parsed(value, None if found is None else found.name)
+            if isinstance(typed, DoubleQuoted) and found is None:
+                typed.compare(value)
+    try:
+        encode_value(value)
+    except TypeError as error:
+        raise UsageError(str(error)) from None
+    return value
+
+
+def _parsed(text: str, source: str | None) -> Any:
+    """``text`` parsed as JSON, or ``text`` itself if it is not JSON; ``source`` names the file it came from.
+    Warns if a part of it will print differently, and if a file looks like broken JSON."""
+    flag = "--text" if source is None else "--value-as text"
+    changed: list[str] = []
+
+    def number(digits: str) -> int | float:
+        read = int(digits) if digits.lstrip("-").isdigit() else float(digits)
+        fits = math.isfinite(read) if isinstance(read, float) else INT_MIN <= read <= INT_MAX
+        if not fits:
+            beyond = f"{digits} is beyond the range of a 64-bit {type(read).__name__}"
+            raise UsageError(f"{beyond}; to store it as text, add {flag}")
+        if str(read) != digits:
+            changed.append(f"{digits} is read as the number {read}")
+        return read
+
+    def members(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        read = dict(pairs)
+        if len(read) < len(pairs):
+            changed.append("an object has two members with the same name, and the last one wins")
+        return read
+
+    try:
+        value = json.loads(
+            text, parse_constant=_refuse_constant, parse_float=number, parse_int=number,
+            object_pairs_hook=members,
+        )
+    except json.JSONDecodeError as error:
+        if source is not None and (source.endswith(".json") or _MEANT_AS_JSON.match(text)):
+            reason = f"{error.msg[:1].lower()}{error.msg[1:]} in line {error.lineno}"
+            if isinstance(error, _NotInJson):
+                reason = error.msg
+            notice(f"{source} is not valid JSON ({reason}) and is read as text; {flag} avoids this message")
+        return text
+    except (ValueError, RecursionError):
+        # The JSON is valid, but a number has too many digits or the nesting is too deep.
+        reason = "the value has too many digits or is nested too deeply"
+        raise UsageError(f"{reason}; to store it as text, add {flag}") from None
+    if changed:
+        others = len(changed) - 1
+        more = f" (and {others} more change{'s' if others > 1 else ''})" if others else ""
+        notice(f"{changed[0]}{more}; to keep the text, add {flag}")
+    return value
+
+
+def parse_key(text: str, kind: str = "text") -> Key:
+    """Parses a key; ``kind`` is ``text``, ``int`` or ``hex`` (bytes). Raises :class:`UsageError`."""
+    try:
+        key: Key = str(text) if kind == "text" else int(text) if kind == "int" else bytes.fromhex(text)
+    except ValueError:
+        raise UsageError(f"the key {text!r} does not fit --key-as {kind}") from None
+    try:
+        encode_key(key)
+    except TypeError as error:
+        raise UsageError(str(error)) from None
+    return key
+
+
+def parse_element(typed: str, kind: str = "text", *, as_text: bool = False) -> Key:
+    """Parses an element of a set: a key that can also come from a file or standard input. Raises
+    :class:`UsageError`."""
+    found = None if as_text else source(typed)
+    return parse_key(typed if found is None else found.text(), kind)
+
+
+def parse_whole(text: str) -> int:
+    """Parses a 64-bit integer. Raises ValueError."""
+    if _WHOLE.fullmatch(text) is None:
+        raise ValueError(f"{text!r} is not a whole number")
+    if len(text) > _WHOLE_LENGTH_MAX or not INT_MIN <= int(text) <= INT_MAX:
+        raise ValueError(f"{text} is beyond 64 bits")
+    return int(text)
+
+
+def parse_seconds(text: str) -> float:
+    """Parses a duration such as ``90``, ``1.5s``, ``250ms``, ``2h`` or ``7d`` to seconds. Raises
+    ValueError."""
+    match = _DURATION.fullmatch(text.strip())
+    if match is None or not float(match[1]):
+        raise ValueError(f"{text!r} is not a duration above 0, such as 90, 1.5s, 250ms, 2h or 7d")
+    return float(match[1]) * _UNITS[match[2] or "s"]
+
+
+def parse_read(text: str) -> ReadLevel:
+    """Parses one of ``READ_LEVELS``. Raises ValueError."""
+    level, colon, rest = text.partition(":")
+    if not colon and level in _LEVELS:
+        return _LEVELS[level]
+    if colon and level == "stale":
+        return Stale(max_age=parse_seconds(rest))
+    if colon and level == "causal":
+        return Causal(position=parse_position(rest))
+    raise ValueError(f"{text!r} is not a read level; use {READ_LEVELS}")
+
+
+def parse_position(text: str) -> Position:
+    """Parses a printed position. Raises ValueError."""
+    try:
+        return Position.parse(text)
+    except BadPosition as error:
+        raise ValueError(str(error)) from None
+
+
+def show_seconds(seconds: float) -> str:
+    """A duration with two or three digits: ``250ms``, ``4.2s``, ``12m``, ``3.5h``, ``7d``."""
+    for unit, size in reversed(_UNITS.items()):
+        if abs(seconds) >= size:
+            return f"{_digits(seconds / size)}{unit}"
+    return f"{_digits(seconds * 1000)}ms" if seconds else "0s"
+
+
+def show_bytes(count: float) -> str:
+    """A size with two or three digits, in powers of 1,024: ``512 B``, ``1.5 KiB``, ``64 MiB``."""
+    size, unit = float(count), 0
+    while abs(size) >= 999.5 and unit < len(_SIZES) - 1:
+        size, unit = size / 1024, unit + 1
+    return f"{_digits(size)} {_SIZES[unit]}"
+
+
+def show_rate(rate: float | None) -> str:
+    """What happens each second: ``0.5``, ``2 310``; ``-`` if that is unknown."""
+    return "-" if rate is None else f"{rate:,.0f}".replace(",", " ") if rate >= 10 else f"{rate:g}"
+
+
+def _digits(number: float) -> str:
+    return f"{number:.1f}".removesuffix(".0") if abs(number) < 9.95 else f"{number:.0f}"
+
+
+def jsonable(value: Any) -> Any:
+    """``value`` with JSON's types only: bytes become ``{"base64": …}``, a datetime ``{"datetime": …}``, and
+    NaN and infinity text. Raises Unreadable if it contains one."""
+    if isinstance(value, str | int) or value is None:
+        return value
+    if isinstance(value, Unreadable):
+        raise value
+    if isinstance(value, bytes):
+        return {"base64": base64.b64encode(value).decode()}
+    if isinstance(value, datetime):
+        return {"datetime": value.isoformat()}
+    if isinstance(value, float) and not math.isfinite(value):
+        return str(value)
+    if isinstance(value, list | tuple):
+        return [jsonable(part) for part in value]
+    if isinstance(value, dict):
+        return {key if isinstance(key, str) else show(key): jsonable(part) for key, part in value.items()}
+    return value
+
+
+_ENCODE: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False).encode
+_BARE: Final = re.compile("[\x7f-\x9f\u2028\u2029]")
+"""Control characters and line separators that JSON allows but that break line-based tools."""
+
+
+def to_json(value: Any, *, indent: int | None = None) -> str:
+    """``value`` as JSON text, on one line unless there is an ``indent``."""
+    value = jsonable(value)
+    if indent is None:
+        text = _ENCODE(value)
+    else:
+        text = json.dumps(value, ensure_ascii=False, allow_nan=False, indent=indent)
+    return _BARE.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
+
+
+def show(value: Any) -> str:
+    """``value`` for people and shells: text unchanged, anything else as JSON."""
+    return value if isinstance(value, str) else to_json(value)

@@ -1,0 +1,97 @@
+"""``quorate busiest``: what keeps the cluster busy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.arguments import Positive
+from quorate.ops.cli.common import DEFAULTS, Common, reading
+from quorate.ops.cli.exits import DONE
+from quorate.ops.cli.output import Column, write_rows
+from quorate.ops.cli.values import show_rate
+from quorate.primitives.errors import QuorateError
+from quorate.router.client.client import Client
+from quorate.shards.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.monitoring.observer import add_names, clients_of
+
+SHOWN: Final = 5
+_COLUMNS: Final = (Column("calls_s", show_rate, "calls/s"), "what", Column("name"), Column("more"))
+
+
+async def busiest(*, limit: Positive = SHOWN, common: Common = DEFAULTS) -> int:
+    """Show which primitives, keys and clients the cluster has the most work with.
+
+    The figures are estimates from samples, for the last 10 to 20 seconds.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many of each.
+    """
+    ids = SessionIds()
+    async with reading(common) as client:
+        answers = await _ask_nodes(client)
+        primitives, keys = _most(answers, "primitives", limit), _most(answers, "keys", limit)
+        await add_names(client, [*primitives, *keys])
+        sessions = _most(answers, "sessions", limit)
+        ids.shorten_all(sessions, "session")
+        clients = await clients_of(client, ids, [one["session"] for one in sessions])
+    rows = [
+        *(_of_primitive("primitive", one) for one in primitives),
+        *(_of_primitive("key", one) for one in keys),
+        *({"what": "client", **one, **clients.get(one["session"], {"name": None})} for one in sessions),
+    ]
+    if common.write in ("table", "simple"):
+        rows = [{**row, "more": _more(row)} for row in rows]
+    write_rows(common.write, _COLUMNS, rows)
+    return DONE
+
+
+async def _ask_nodes(client: Client) -> list[Mapping[str, Any]]:
+    """The answer of each node. Raises the error of one if none answers."""
+    answers: list[Mapping[str, Any]] = []
+    errors: list[QuorateError] = []
+
+    async def ask(node: int) -> None:
+        try:
+            answers.append(await client.admin("busiest", node))
+        except QuorateError as error:
+            errors.append(error)
+
+    async with trio.open_nursery() as nursery:
+        for node in (await client.shard_map()).nodes:
+            nursery.start_soon(ask, int(node))
+    if not answers:
+        raise errors[0]
+    return answers
+
+
+def _most(answers: Iterable[Mapping[str, Any]], part: str, limit: int) -> list[dict[str, Any]]:
+    """The busiest rows of a part, each added up over the nodes."""
+    found: dict[str, dict[str, Any]] = {}
+    for one in (row for answer in answers for row in answer[part]):
+        what = repr([one.get(field) for field in ("id", "key", "session")])
+        known = found.setdefault(what, {**one, "calls_s": 0.0})
+        known["calls_s"] = round(known["calls_s"] + one["calls_s"], 1)
+        known["name"] = known.get("name") or one.get("name")
+    return sorted(found.values(), key=lambda one: -one["calls_s"])[:limit]
+
+
+def _of_primitive(what: str, one: Mapping[str, Any]) -> dict[str, Any]:
+    namespace, name = one["name"] or (None, None)
+    return {
+        "what": what, "calls_s": one["calls_s"], "name": name, "type": one["type"], "key": one["key"] or None,
+        "namespace": namespace,
+    }
+
+
+def _more(row: Mapping[str, Any]) -> str:
+    """The rest of a row, for people."""
+    if row["what"] == "client":
+        user = f", user {row['user']}" if row.get("user") else ""
+        return f"session {row['session']}, {row.get('host') or 'not connected'}{user}"
+    place = f" in namespace {row['namespace']}" if row["namespace"] else ""
+    return f"{row['type'] if row['key'] is None else row['key']}{place}"

@@ -1,0 +1,84 @@
+"""Waits for changes that the cluster makes by itself, and shows how far they are."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.common import Common, waiting
+from quorate.ops.cli.exits import CONDITION, UNKNOWN, Failure, leaf, notice, one_line
+from quorate.ops.cli.progress import Progress
+from quorate.primitives.errors import Overloaded, QuorateError, Unavailable
+from quorate.router.client.client import Client
+
+_LOOK_S: Final = 0.5
+UNFINISHED_MOVES: Final = "slots are still on their way; `quorate slot map` shows where they are"
+Cluster = Mapping[str, Any]
+"""The cluster, as the leader of group 0 describes it."""
+
+
+class Change:
+    """A change that goes on whether the command waits or not."""
+
+    def __init__(self) -> None:
+        self.unfinished = ""
+        """What the command says if it ends before the change; set once the cluster has accepted it."""
+
+
+@asynccontextmanager
+async def changing_slowly(common: Common) -> AsyncIterator[tuple[Client, Change]]:
+    """A client for a command that begins a change and waits for its end. Only ``--timeout`` limits the wait.
+    If the command ends early, it says that the change goes on."""
+    change = Change()
+    try:
+        async with waiting(common) as client:
+            yield client, change
+    except BaseException as error:
+        found = leaf(error)
+        if not change.unfinished or not isinstance(found, Failure | QuorateError | KeyboardInterrupt):
+            raise
+        if isinstance(found, QuorateError):
+            raise Failure(f"{one_line(found)}; {change.unfinished}", UNKNOWN) from None
+        if isinstance(found, Failure) and found.code == CONDITION:
+            raise Failure(change.unfinished, CONDITION) from None
+        notice(change.unfinished)
+        raise
+
+
+async def wait_until(
+    client: Client, what: str, left: Callable[[Cluster], int], is_done: Callable[[Cluster], bool]
+) -> None:
+    """Waits until the cluster ``is_done``. ``left`` counts ``what`` still has to happen, for the progress on
+    standard error."""
+    total = 0
+    with Progress(what, total, guesses=False) as progress:
+        while True:
+            try:
+                cluster = await client.admin("cluster")
+            except (Unavailable, Overloaded) as error:  # Group 0 elects a leader, or the node has just left.
+                progress.doing(str(error))
+            else:
+                remaining = left(cluster)
+                total = max(total, remaining)
+                progress.reached(total - remaining, total)
+                if is_done(cluster):
+                    return
+            await trio.sleep(_LOOK_S)
+
+
+async def until_slots_rest(client: Client) -> None:
+    """Waits until no slots are on their way, and no group is to be removed."""
+    await wait_until(client, "slots moved", slots_to_move, _slots_rest)
+
+
+def slots_to_move(cluster: Cluster) -> int:
+    """How many slots are yet to move."""
+    left: int = cluster["slots_left"]
+    return left
+
+
+def _slots_rest(cluster: Cluster) -> bool:
+    return not (cluster["moves"] or cluster["evening_out_slots"] or cluster["emptied_groups"])

@@ -1,0 +1,177 @@
+"""Whether a cluster is healthy, who waits for whom, and what was slow, for a terminal."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.output import Column, Row
+from quorate.ops.cli.values import show_seconds
+from quorate.router.client.client import Client
+from quorate.shards.monitoring.dashboard.health import longest_part
+from quorate.shards.monitoring.dashboard.overview import Overview
+from quorate.shards.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.monitoring.observer import Observer, clients_of
+
+SLOW_MAX: Final = 10
+"""The latest slow calls."""
+NAME_SHOWN: Final = 32
+"""Characters of a name in a line."""
+CLAIMS_SHOWN: Final = 3
+"""Sessions in a cell of a table."""
+_TITLES: Final = {
+    "bad": "Some calls wait or fail", "warning": "The cluster serves, but something needs attention",
+    "info": "The cluster is healthy", "good": "The cluster is healthy",
+}
+_WORDS: Final = {"bad": "CALLS WAIT", "warning": "AT RISK", "info": "healthy", "good": "healthy"}
+
+
+def _ms(value: Any) -> str:
+    return show_seconds(value / 1000)
+
+
+def _clock(seconds: float) -> str:
+    return time.strftime("%H:%M:%S", time.localtime(seconds))
+
+
+def _sessions(claims: Sequence[Row]) -> str:
+    named = ", ".join(f"{who(claim)} {claim['session']}" for claim in claims[:CLAIMS_SHOWN])
+    more = len(claims) - CLAIMS_SHOWN
+    return f"{named} and {more} more" if more > 0 else named or "-"
+
+
+WAITING: Final = (
+    "type", "name", Column("key"), Column("holders", _sessions, "held by"), Column("waiting", _sessions),
+)
+SLOW: Final = (
+    Column("at", _clock, "time"), Column("operation", title="slow call"), Column("calls"),
+    Column("total_ms", _ms, "took"), Column("where", title="mostly in"), "group", "node",
+)
+_PARTS: Final = {
+    "queue_ms": "queue", "sync_ms": "the leader's disk", "replication_ms": "network, other disks",
+    "apply_ms": "the operation", "wait_ms": "waiting for the state", "read_ms": "the operation",
+}
+
+
+_NO_JOURNAL: Final = {"seconds": (), "events": (), "slow": ()}
+Ask = Callable[[Sequence[Row]], Awaitable[Mapping[int, Row]]]
+"""Asks nodes for their status over connections of their own."""
+
+
+class Condition:
+    """Finds out how the cluster is, through one client. From the second time on, the answer also has what has
+    lasted since the time before."""
+
+    def __init__(self, client: Client, ask_directly: Ask) -> None:
+        """``ask_directly`` asks nodes of an older release, which do not know the client's request."""
+        self._client: Final = client
+        self._ask_directly: Final = ask_directly
+        self._ids: Final = SessionIds()
+        self._observer: Final = Observer(self._ids.shorten_all)
+        self._overview: Overview | None = None
+
+    async def ask(self, status: Mapping[str, Any], limit_s: float) -> dict[str, Any] | None:
+        """``health``, ``led``, ``waiting`` and ``slow``, as ``quorate status -w json`` prints them.
+        ``status``: a node's status. None if that node answers nothing else."""
+        nodes = status["nodes"]
+        connected = [node["node"] for node in nodes if node["connected"]]
+        observed = await self._observer.look(self._client, connected, limit_s)
+        silent = [node for node in nodes if node["connected"] and node["node"] not in observed.answers]
+        if silent:
+            statuses = await self._ask_directly(silent)
+            answers = {
+                node: {"status": one, "waiting": (), "journal": _NO_JOURNAL} for node, one in statuses.items()
+            }
+            observed = observed._replace(answers={**answers, **observed.answers})
+        if status["node"] not in observed.answers:
+            return None
+        if self._overview is None:
+            names = {node["node"]: node["name"] for node in nodes}
+            self._overview = Overview(names.get(status["node"], ""))
+        sections = self._overview.take(time.time(), nodes, connected, *observed)
+        sessions = {claim["session"] for one in sections["contended"] for claim in one["claims"]}
+        clients: Mapping[str, Any] = {}
+        with trio.move_on_after(limit_s):
+            clients = await clients_of(self._client, self._ids, sessions)
+        return {
+            "health": [
+                {name: reason[name] for name in ("weight", "text", "more")} for reason in sections["health"]
+            ],
+            "led": {
+                "groups": len(self._overview.led),
+                "leaderless": [group for group, is_led in self._overview.led.items() if not is_led],
+                "incomplete": list(self._overview.incomplete),
+            },
+            "waiting": [row for one in sections["contended"] for row in _by_key(one, clients)],
+            "slow": [_slow(call) for call in list(sections["slow"].values())[-SLOW_MAX:]],
+        }
+
+
+def _by_key(one: Mapping[str, Any], clients: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+    """A row for each lock of a map's keys, or a single one, if sessions wait for it."""
+    keys: dict[str, dict[str, list[dict[str, Any]]]] = {}
+    for claim in one["claims"]:
+        client = {"session": claim["session"], "what": claim["what"], **clients.get(claim["session"], {})}
+        lines = keys.setdefault(claim["key"], {"holders": [], "waiting": []})
+        lines["waiting" if claim["waits"] else "holders"].append(client)
+    namespace, name = one["name"] or ("", "")
+    for key, lines in keys.items():
+        if lines["waiting"]:
+            yield {"type": one["type"], "namespace": namespace, "name": name, "key": key or None, **lines}
+
+
+def _slow(call: Mapping[str, Any]) -> dict[str, Any]:
+    return {**call, "where": _PARTS[longest_part(call)]}
+
+
+def who(claim: Row) -> str:
+    """What a session's client calls itself, or its host."""
+    return claim.get("name") or claim.get("host") or "disconnected"
+
+
+def _worst(status: Mapping[str, Any]) -> str:
+    reasons = status["health"]
+    return reasons[0]["weight"] if reasons else "good"
+
+
+def word(status: Mapping[str, Any]) -> str:
+    """Is it healthy? In a word or two."""
+    return _WORDS[_worst(status)]
+
+
+def title(status: Mapping[str, Any]) -> str:
+    """The same in a sentence, for a status."""
+    nodes, groups = status["nodes"], status["led"]["groups"]
+    up, led = sum(node["connected"] for node in nodes), groups - len(status["led"]["leaderless"])
+    return f"{_TITLES[_worst(status)]}: {up} of {len(nodes)} nodes up, {led} of {groups} groups led."
+
+
+def reasons(status: Mapping[str, Any]) -> list[str]:
+    """A line for each reason, the worst first."""
+    return [f"- {reason['text']} {reason['more']}".rstrip() for reason in status["health"]]
+
+
+def waiting_line(row: Row) -> str:
+    """Who waits for whom, in a line."""
+    key = "" if row["key"] is None else f", key {_short(row['key'])}"
+    name = _short(f"{row['namespace']}/{row['name']}" if row["namespace"] else row["name"])
+    return (
+        f"{row['type']} {name}{key}: held by {_sessions(row['holders'])}; {len(row['waiting'])} waiting: "
+        f"{_sessions(row['waiting'])}"
+    )
+
+
+def _short(name: str) -> str:
+    return name if len(name) <= NAME_SHOWN else name[: NAME_SHOWN - 1] + "…"
+
+
+def slow_line(row: Row) -> str:
+    """A slow call, in a line."""
+    calls = f" ({row['calls']} calls)" if row["calls"] > 1 else ""
+    return (
+        f"{_clock(row['at'])} {row['operation']}{calls} took {_ms(row['total_ms'])}, mostly in "
+        f"{row['where']}; group {row['group']}, led by {row['node']}"
+    )

@@ -1,0 +1,228 @@
+"""``quorate group``: Raft groups and their leaders."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import Flag, NodeName, Positive, Whole
+from quorate.ops.cli.common import DEFAULTS, Common, administer, after_elections, changing, reading
+from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, Failure, UsageError, notice
+from quorate.ops.cli.output import Answer, Column, Row, write_line, write_record, write_result, write_rows
+from quorate.ops.cli.program import App
+from quorate.ops.cli.values import show_bytes
+from quorate.ops.commands.cluster.changes import UNFINISHED_MOVES, changing_slowly, until_slots_rest
+from quorate.ops.commands.cluster.slot import node_name, replicas_of
+from quorate.primitives.wire.ids import GroupId
+from quorate.router.client.client import Client
+from quorate.router.shardmap import ShardMap
+from quorate.shards.monitoring.leader_moves import move_leadership
+
+app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.")
+
+_GROUPS: Final = (
+    "group", Column("leader"), Column("replicas"), Column("term"), Column("first"), Column("commit"),
+    Column("applied"), Column("sessions"), Column("primitives"),
+)
+_REPLICAS: Final = ("replica", "node", Column("match"), Column("behind"), Column("snapshot"))
+_BYTES: Final = ("overlay_bytes", "cache_bytes")
+_FIRST: Final = (
+    "group", "leader", "term", "revision", "first", "commit", "applied", "last", "sessions", "primitives"
+)
+_HIDDEN: Final = ("role", "replicas", "needs_snapshot", "more_primitives")
+"""Fields of a group that its table of replicas shows instead."""
+
+
+@app.command
+async def ls(*, common: Common = DEFAULTS) -> int:
+    """List all groups, as reported by their leaders.
+
+    Exit code 5: the leader of a group did not answer.
+    """
+    async with reading(common) as client:
+        ask = partial(_rows, client)
+        rows = await after_elections(await ask(), lambda rows: not _unanswered(rows), ask)
+    write_rows(common.write, _GROUPS, rows)
+    if missing := _unanswered(rows):
+        raise Failure(
+            f"no leader answered for group {', '.join(missing)}: look for nodes that are down with "
+            "`quorate status`, or try again", UNAVAILABLE
+        )
+    return DONE
+
+
+@app.command
+async def show(group: Whole, /, *, common: Common = DEFAULTS) -> int:
+    """Print a group and its replicas, as reported by its leader.
+
+    Exit code 3: there is no such group.
+
+    Parameters
+    ----------
+    group
+        The group's number.
+    """
+    async with reading(common) as client:
+        shard_map = await client.shard_map()
+        _check_group(shard_map, group)
+        report = await administer(client, "group", group)
+    replicas = [
+        {
+            "replica": one["replica"], "node": node_name(shard_map, one["node"]), "match": one["match"],
+            "behind": None if one["match"] is None else report["last"] - one["match"],
+            "snapshot": one["replica"] in report["needs_snapshot"],
+        }
+        for one in report["replicas"]
+    ]
+    record = {**report, "leader": node_name(shard_map, report["leader"])}
+    if common.write in ("json", "jsonl"):
+        return await write_result(common.write, Answer({**record, "replicas": replicas}))
+    names = [*_FIRST, *(name for name in sorted(record) if name not in (*_FIRST, *_HIDDEN))]
+    shown = {name: record[name] for name in names}
+    if common.write == "table":
+        shown |= {name: show_bytes(shown[name]) for name in _BYTES if shown.get(name) is not None}
+    write_record(common.write, shown)
+    if common.write == "table":
+        write_line("")
+    write_rows(common.write, _REPLICAS, replicas)
+    return DONE
+
+
+@app.command
+async def move_leader(group: Whole, node: NodeName, /, *, common: Common = DEFAULTS) -> int:
+    """Make a node the leader of a group, and wait until it leads.
+
+    The balancer moves the leadership back after some seconds, unless `quorate pause` has stopped it.
+
+    Exit code 3: there is no such group. 5: the node's replica lags too far behind.
+
+    Parameters
+    ----------
+    group
+        The group's number.
+    node
+        The node's name or number.
+    """
+    async with changing(common) as client:
+        shard_map = await client.shard_map()
+        _check_group(shard_map, group)
+        wanted = _node(shard_map, group, node)
+        moved = await move_leadership(client, partial(administer, client), group, wanted)
+        preferred = shard_map.groups[GroupId(group)].replicas[0][1]
+        if wanted != preferred and not (await administer(client, "cluster"))["paused"]:
+            notice(
+                f"the balancer soon moves the leadership back to {node_name(shard_map, preferred)}; "
+                "`quorate pause` prevents that"
+            )
+    name = node_name(shard_map, wanted)
+    return await write_result(common.write, Answer({"group": group, "leader": name, "moved": moved}))
+
+
+@app.command
+async def add(count: Positive = 1, /, *, background: Flag = False, common: Common = DEFAULTS) -> int:
+    """Create groups, and move an even share of the slots to them.
+
+    Parameters
+    ----------
+    count
+        Number of new groups.
+    background
+        Do not wait until the slots have moved.
+    """
+    return await _change(common, background, "group-add", [count])
+
+
+@app.command
+async def remove(*groups: Whole, background: Flag = False, common: Common = DEFAULTS) -> int:
+    """Move the slots of groups to all others, then remove the groups.
+
+    Parameters
+    ----------
+    groups
+        The groups' numbers.
+    background
+        Do not wait until the groups are gone.
+    """
+    if not groups:
+        raise UsageError("which group? Name at least one")
+    return await _change(common, background, "group-remove", [-1, *groups])
+
+
+@app.command
+async def merge(group: Whole, into: Whole, /, *, background: Flag = False, common: Common = DEFAULTS) -> int:
+    """Move all slots of a group to another one, then remove the group.
+
+    Parameters
+    ----------
+    group
+        The group to remove.
+    into
+        The group that gets its slots.
+    background
+        Do not wait until the group is gone.
+    """
+    return await _change(common, background, "group-remove", [into, group])
+
+
+@app.command
+async def split(group: Whole, /, *, background: Flag = False, common: Common = DEFAULTS) -> int:
+    """Create a group, and move half of this group's slots to it.
+
+    Parameters
+    ----------
+    group
+        The group's number.
+    background
+        Do not wait until the slots have moved.
+    """
+    return await _change(common, background, "group-split", [group])
+
+
+async def _change(common: Common, background: bool, operation: str, arguments: list[Any]) -> int:
+    """Begins a change of groups, and waits until no slots are on their way."""
+    if background:
+        async with changing(common) as client:
+            answer = await administer(client, operation, *arguments)
+    else:
+        async with changing_slowly(common) as (client, change):
+            answer = await administer(client, operation, *arguments)
+            change.unfinished = UNFINISHED_MOVES
+            if operation in ("group-add", "group-split"):
+                change.unfinished += "; the same command again would create further groups"
+            await until_slots_rest(client)
+    return await write_result(common.write, Answer(answer))
+
+
+def _check_group(shard_map: ShardMap, group: int) -> None:
+    if group not in shard_map.groups:
+        raise Failure(f"there is no group {group}; `quorate group ls` lists them", NOT_FOUND)
+
+
+def _node(shard_map: ShardMap, group: Any, text: str) -> int:
+    """The id of a node, from its name or number. Raises Failure unless it has a replica of the group."""
+    for _, node in shard_map.groups[group].replicas:
+        if text in (node_name(shard_map, node), str(node)):
+            return node
+    names = ", ".join(str(name) for name in replicas_of(shard_map, group))
+    raise Failure(f"group {group} has no replica on node {text}; its replicas are on {names}")
+
+
+async def _rows(client: Client) -> list[Row]:
+    """The rows of ``group ls``."""
+    shard_map = await client.shard_map()
+    return [_row(shard_map, one) for one in await client.admin("groups")]
+
+
+def _unanswered(rows: Sequence[Row]) -> list[str]:
+    """The groups for which no leader answered."""
+    return [str(row["group"]) for row in rows if "error" in row]
+
+
+def _row(shard_map: ShardMap, report: Mapping[str, Any]) -> Row:
+    """A row of ``group ls``; without an answer of the leader, it has nulls."""
+    return {
+        **report,
+        "leader": node_name(shard_map, report.get("leader")),
+        "replicas": replicas_of(shard_map, report["group"]),
+    }

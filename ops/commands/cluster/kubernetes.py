@@ -1,0 +1,164 @@
+"""``quorate kubernetes``: what the pods of a cluster run, and the controller."""
+
+from __future__ import annotations
+
+import socket
+from pathlib import Path
+from typing import Annotated, Final
+
+from quorate.ops.cli import logs
+from quorate.ops.cli.arguments import Positive
+from quorate.ops.cli.exits import DONE, Failure
+from quorate.ops.cli.program import App, Parameter
+from quorate.ops.nodes.config import Address, Options, parse_address
+from quorate.ops.nodes.config_file import read_file
+from quorate.ops.nodes.own_address import own_address
+
+app: Final = App("kubernetes", help="Run nodes and clusters in Kubernetes.")
+
+CONFIG: Final = Path("/etc/quorate/quorate.toml")
+DATA: Final = Path("/var/lib/quorate/node")
+Hosts = Annotated[str, Parameter(metavar="PATTERN")]
+Server = Annotated[str | None, Parameter(metavar="URL")]
+
+
+@app.command
+async def node(
+    *, hosts: Hosts, founders: Positive = 3, config: Path = CONFIG,
+    data: Annotated[Path, Parameter(metavar="DIR")] = DATA, zone: str = "",
+    restore: Annotated[Path | None, Parameter(metavar="DIR|FILE")] = None, pod: str | None = None,
+    namespace: str | None = None, server: Server = None,
+) -> int:
+    """Run the node of a stateful set's pod until interrupted.
+
+    The first pods found the cluster, later ones join it. A pod whose volume was lost takes its former place
+    again.
+
+    Parameters
+    ----------
+    hosts
+        Host name of each pod, as in {pod}.quorate-nodes.
+    founders
+        How many pods found the cluster.
+    config
+        The node's settings, without name, data, cluster and join.
+    data
+        Directory for its data, in the pod's volume.
+    zone
+        The zone of the pod's computer. Each group's replicas are spread over the zones.
+    restore
+        Backup to begin with, if there is no cluster yet. It needs --founders 1.
+    pod
+        The pod's name. Default: the host name.
+    namespace
+        The pod's namespace. Default: as its service account says.
+    server
+        Address of the API server. Default: that of the pod's cluster.
+    """
+    from quorate.ops.kubernetes.api import connect, own_namespace
+    from quorate.ops.kubernetes.pods import Place
+    from quorate.ops.kubernetes.starting import Start, run
+
+    options = _read(config, data, zone)
+    logs.configure(options.log_level or "info")
+    place = Place(pod or socket.gethostname(), hosts)
+    start = Start(connect(server), own_namespace(namespace), place, options, founders)
+    return await run(start, options, restore)
+
+
+@app.command
+async def leave(
+    *, hosts: Hosts, config: Path = CONFIG, pod: str | None = None, namespace: str | None = None,
+    server: Server = None,
+) -> int:
+    """Before a pod stops: move its node's data to the others, if the pod does not come back.
+
+    A pod that only restarts keeps its place, and the command ends at once.
+
+    Parameters
+    ----------
+    hosts
+        Host name of each pod, as in {pod}.quorate-nodes.
+    config
+        The node's settings.
+    pod
+        The pod's name. Default: the host name.
+    namespace
+        The pod's namespace. Default: as its service account says.
+    server
+        Address of the API server. Default: that of the pod's cluster.
+    """
+    from quorate.ops.kubernetes.api import connect, own_namespace
+    from quorate.ops.kubernetes.leaving import leave as leave_cluster
+    from quorate.ops.kubernetes.pods import Place
+    from quorate.router.tls.certificates import Tls
+
+    options = _read(config, DATA, "")
+    tls = Tls(options.tls_ca, options.tls_cert, options.tls_key) if options.tls_ca else None
+    port = parse_address(options.listen or "", "listen").port
+    place = Place(pod or socket.gethostname(), hosts)
+    await leave_cluster(connect(server), own_namespace(namespace), place, port, tls)
+    return DONE
+
+
+@app.command
+async def controller(
+    *, image: str, namespace: str | None = None, all_namespaces: bool = False, server: Server = None,
+    log_level: logs.Level = "info",
+) -> int:
+    """Look after the resources Cluster, Primitive and Backup of a namespace, until interrupted.
+
+    Several controllers may run: one of them works, and another one takes over when it fails. For clusters
+    with TLS it needs a certificate, named by QUORATE_TLS_CA, QUORATE_TLS_CERT and QUORATE_TLS_KEY.
+
+    Parameters
+    ----------
+    image
+        The container image of nodes whose cluster names none.
+    namespace
+        The namespace to look after. Default: that of the pod.
+    all_namespaces
+        Look after all namespaces. The controllers then agree in --namespace on the one that works.
+    server
+        Address of the API server. Default: that of the pod's cluster.
+    log_level
+        Lowest level to log to standard error.
+    """
+    from quorate.ops.kubernetes.api import connect, own_namespace
+    from quorate.ops.kubernetes.controller import Controller, run
+    from quorate.router.tls.certificates import Tls, with_environment
+
+    logs.configure(log_level)
+    api, space = connect(server), own_namespace(namespace)
+    return await run(api, space, Controller(
+        api, space, image, with_environment(Tls()), everywhere=all_namespaces
+    ))
+
+
+def _read(config: Path, data: Path, zone: str) -> Options:
+    """The settings that all pods share. Raises Failure."""
+    import msgspec
+
+    options = read_file(config, with_data=False)
+    own = [name for name in ("name", "cluster", "join", "advertise") if getattr(options, name) is not None]
+    if own:
+        raise Failure(f"{config}: {own[0]} follows from the pod, so leave it out")
+    for name in ("listen", "peer"):
+        if getattr(options, name) is None:
+            raise Failure(f"{config}: {name} is missing")
+    label = [f"zone={zone}"] if zone else options.label
+    listening = _at_ipv6(options) if _has_only_ipv6() else {}
+    return msgspec.structs.replace(options, data=str(data), label=label, **listening)
+
+
+def _has_only_ipv6() -> bool:
+    """Whether other pods reach this one by IPv6 only."""
+    ipv4, ipv6 = own_address(ipv6=False), own_address(ipv6=True)
+    return (ipv4 is None or ipv4.startswith("127.")) and ipv6 is not None and ":" in ipv6
+
+
+def _at_ipv6(options: Options) -> dict[str, str]:
+    """The addresses that mean all IPv4 addresses of a pod, for all of IPv6."""
+    given = {name: getattr(options, name) for name in ("listen", "peer", "admin", "health")}
+    found = {name: parse_address(text, name) for name, text in given.items() if text is not None}
+    return {name: str(Address("::", one.port)) for name, one in found.items() if one.is_wildcard}

@@ -1,0 +1,300 @@
+"""``quorate member``: the nodes of a cluster: list, add, remove, replace, and when spares take over."""
+
+from __future__ import annotations
+
+import errno
+import shlex
+import socket
+from collections.abc import Mapping, Sequence
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.arguments import Flag, NodeName, Seconds
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, notice
+from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
+from quorate.ops.cli.program import App
+from quorate.ops.cli.values import show_seconds
+from quorate.ops.commands.cluster.changes import changing_slowly, wait_until
+from quorate.ops.nodes.config import Address, check_node_name
+from quorate.ops.nodes.hosts import host_of
+from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.router.addresses import numeric_address, split_address
+from quorate.router.tls.certificates import Tls
+
+app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
+
+_LOOK_S: Final = 0.1
+_PORT_MIN: Final = 1024
+_PORT_MAX: Final = 65535
+_HOST: Final = "HOST"
+_ADD: Final = "`quorate member add` adds a node"
+
+
+def _labels(labels: Mapping[str, str] | None) -> str:
+    return ", ".join(f"{name}={value}" for name, value in (labels or {}).items()) or "-"
+
+
+_MEMBERS: Final = (
+    "node", "name", "state", Column("connected"), Column("replicas"), Column("leaderships", title="leads"),
+    Column("labels", _labels), Column("client"), Column("peer"),
+)
+
+
+@app.command
+async def ls(*, common: Common = DEFAULTS) -> int:
+    """List the nodes with their state, their replicas and the groups that they should lead.
+
+    A node is active, spare, leaving or lost.
+    """
+    async with reading(common) as client:
+        cluster = await administer(client, "cluster")
+    write_rows(common.write, _MEMBERS, cluster["nodes"])
+    return DONE
+
+
+@app.command
+async def add(name: str | None = None, /, *, host: str | None = None, common: Common = DEFAULTS) -> int:
+    """Print the command that starts a new node, which then joins the cluster and takes its share.
+
+    Parameters
+    ----------
+    name
+        The new node's name. Default: n and the next number.
+    host
+        Host name or IP address of its computer. Default: this one, if the whole cluster runs on it.
+    """
+    if name is not None:
+        check_node_name(name)
+    async with reading(common) as client:
+        cluster = await administer(client, "cluster")
+        # A node that was restored from a backup tells its addresses a moment after its first start.
+        while not all(node["client"] for node in cluster["nodes"]):
+            await trio.sleep(_LOOK_S)
+            cluster = await administer(client, "cluster")
+    nodes = cluster["nodes"]
+    names = {node["name"] for node in nodes}
+    if name in names:
+        raise Failure(f"{name} is the name of a node in the cluster")
+    if cluster["level"] < LEVEL_OF_CHANGES:
+        raise Failure("the cluster cannot admit nodes yet: run `quorate cluster upgrade` first")
+    if name is None:
+        name = next(one for number in range(1, 1 << 32) if (one := f"n{number}") not in names)
+    addresses = [Address(*split_address(node[kind])) for kind in ("client", "peer") for node in nodes]
+    if host is None:
+        host = addresses[0].host if all(one.loopback for one in addresses) else _HOST
+    else:
+        host = host_of(host)
+    listen, peer = _new_addresses(host, addresses)
+    command = _joining(common, nodes, name, str(listen), str(peer))
+    return await write_result(common.write, Answer({"name": name, "command": command}, command))
+
+
+def _new_addresses(host: str, taken: Sequence[Address]) -> tuple[Address, Address]:
+    """Returns free addresses at ``host``, at which a new node can listen for clients and for other nodes.
+    ``taken``: the addresses of the other nodes, first those for clients and then those for nodes."""
+    client, peer = taken[0].port, taken[len(taken) // 2].port
+    is_local = Address(host, client).loopback
+    here = {one.port for one in taken if one.host == host or (one.loopback and is_local)}
+    if here:  # Nodes on one computer need ports of their own.
+        client, peer = max(here) + 1, max(here) + 2
+    while True:
+        if max(client, peer) > _PORT_MAX:
+            client, peer = _PORT_MIN, _PORT_MIN + 1
+        found = Address(host, client), Address(host, peer)
+        if here.isdisjoint((client, peer)) and all(map(_is_free, found)):
+            return found
+        client, peer = client + 2, peer + 2
+
+
+def _is_free(address: Address) -> bool:
+    """Whether a node could listen there, as far as this computer can tell."""
+    number = IPv4Address("127.0.0.1") if address.host == "localhost" else numeric_address(address.host)
+    if number is None:
+        return True
+    with socket.socket(socket.AF_INET if number.version == 4 else socket.AF_INET6) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((str(number), address.port))
+        except OSError as error:
+            return error.errno != errno.EADDRINUSE  # Otherwise it is the address of another computer.
+    return True
+
+
+def _certificate(own: Tls, name: str, host: str) -> list[str]:
+    """The flags with the certificate of a new node. Says how to create it if it is not beside the CA's, or if
+    the node is for another computer."""
+    folder = Path(own.ca or "certs/ca.crt").parent
+    made = f"`quorate cert node {name} --host {host} --dir {shlex.quote(str(folder))}`"
+    if not Address(host, 0).loopback:
+        folder = Path()
+        notice(f"{made} creates its certificate; copy {name}.crt, {name}.key and ca.crt to its computer")
+    elif not (folder / f"{name}.crt").exists():
+        notice(f"create its certificate first: {made}")
+    ca = folder / Path(own.ca or "ca.crt").name
+    return [
+        "--tls-cert", str(folder / f"{name}.crt"), "--tls-key", str(folder / f"{name}.key"),
+        "--tls-ca", str(ca),
+    ]
+
+
+def _joining(common: Common, nodes: Sequence[Row], name: str, client: str, peer: str) -> str:
+    """The command that starts a new node of the cluster."""
+    credentials, host = common.credentials(), split_address(client)[0]
+    tls = [] if credentials is None else _certificate(credentials.files, name, host)
+    members = [node["peer"] for node in nodes if node["connected"] and node["name"] != name]
+    reached = [Address(*split_address(one)) for one in members]
+    if len(nodes) == 1 and reached and not reached[0].port:
+        only = nodes[0]["name"]
+        raise Failure(f"{only} does not listen for other nodes: start it again with --peer HOST:PORT")
+    if not Address(host, 0).loopback and any(one.loopback for one in reached):
+        notice(f"other computers cannot reach {', '.join(members)}: first give those nodes another --peer")
+    join = ",".join(members)
+    words = [
+        "quorate", "serve", "--name", name, "--data", f"./{name}", "--listen", client, "--peer", peer,
+        "--join", join, *tls,
+    ]
+    if not tls and not Address(host, 0).loopback:
+        words.append("--allow-plaintext")
+    return shlex.join(words)
+
+
+@app.command
+async def remove(
+    node: NodeName, /, *, cancel: Flag = False, background: Flag = False, common: Common = DEFAULTS
+) -> int:
+    """Move a node's replicas and leaderships to the others, then remove it from the cluster.
+
+    The command shows progress until the node is gone. The removal goes on if the command is interrupted; run
+    it again to see the progress. Exit code 3: there is no such node.
+
+    Parameters
+    ----------
+    node
+        The node's name or number.
+    cancel
+        Let the node stay after all.
+    background
+        Do not wait for the end.
+    """
+    if cancel or background:
+        async with changing(common) as client:
+            cluster = await administer(client, "cluster")
+            found = _find(cluster, node)
+            answer = await administer(client, "member-remove", found["node"], cancel)
+        if not cancel:
+            _warn(cluster, found["node"])
+        return await write_result(common.write, Answer(answer))
+    async with changing_slowly(common) as (client, change):
+        cluster = await administer(client, "cluster")
+        found = _find(cluster, node)
+        answer = await administer(client, "member-remove", found["node"], False)
+        name = found["name"]
+        change.unfinished = f"{name} is still being removed; `quorate member remove {name} --cancel` keeps it"
+        _warn(cluster, found["node"])
+        await _until_gone(client, found["node"])
+    return await write_result(common.write, Answer({**answer, "state": "removed"}))
+
+
+@app.command
+async def replace(
+    old: NodeName, new: NodeName | None = None, /, *, background: Flag = False, common: Common = DEFAULTS
+) -> int:
+    """Give the place of a node whose disk or computer is lost to another one.
+
+    Without NEW, print the command that starts the node again, with an empty directory. It may have the same
+    name. Exit code 3: there is no such node.
+
+    Parameters
+    ----------
+    old
+        The name or number of the node that is lost.
+    new
+        The name or number of the node that takes over its replicas.
+    background
+        Do not wait for the end.
+    """
+    async with changing_slowly(common) as (client, change):
+        cluster = await administer(client, "cluster")
+        found = _find(cluster, old)
+        successor = None if new is None else _find(cluster, new)
+        to = 0 if successor is None else successor["node"]
+        answer = await administer(client, "member-replace", found["node"], to)
+        change.unfinished = f"the replicas of {found['name']} are still on their way to other nodes"
+        stuck = answer.pop("without_quorum", ())  # Nodes of older releases do not send it.
+        if stuck:
+            name = found["name"]
+            notice(
+                f"groups without a majority: {', '.join(map(str, stuck))}; a new node cannot get their data, "
+                f"so keep the old directory of {name}, and start {name} with it if you can, or another node "
+                "that is down; if their disks are lost for good, see `quorate recover --help`"
+            )
+        if successor is None:
+            command = _joining(common, cluster["nodes"], found["name"], found["client"], found["peer"])
+            notice(f"{found['name']} can be started again, with an empty directory")
+            return await write_result(common.write, Answer({**answer, "command": command}, command))
+        _warn(cluster, found["node"], to)
+        if not background:
+            await _until_gone(client, found["node"])
+            answer = {**answer, "state": "removed"}
+    return await write_result(common.write, Answer(answer))
+
+
+@app.command
+async def spare_after(duration: Seconds | None = None, /, *, common: Common = DEFAULTS) -> int:
+    """Set how long a node must be away before a spare takes its place, or print it without DURATION.
+
+    Choose more than the restart of a computer takes. The default is 5m.
+
+    Parameters
+    ----------
+    duration
+        At least 1s, such as 90s, 10m or 1h.
+    """
+    if duration is None:
+        async with reading(common) as client:
+            cluster = await administer(client, "cluster")
+    else:
+        async with changing(common) as client:
+            cluster = await administer(client, "spare-after", duration)
+    seconds = cluster["spare_after_s"]
+    return await write_result(common.write, Answer({"spare_after_s": seconds}, show_seconds(seconds)))
+
+
+def _warn(cluster: Mapping[str, Any], leaving: int, arriving: int = 0) -> None:
+    """Warns on standard error if the cluster survives fewer failures without a node."""
+    nodes: Sequence[Row] = cluster["nodes"]
+    keeping = {node["node"] for node in nodes if node["state"] == "active"} | {leaving}
+    staying = [node["name"] for node in nodes if node["node"] in (keeping | {arriving}) - {leaving}]
+    before, after = ((min(cluster["replicas"], count) - 1) // 2 for count in (len(keeping), len(staying)))
+    name = next(node["name"] for node in nodes if node["node"] == leaving)
+    if len(staying) == 1:
+        notice(f"without {name}, only {staying[0]} keeps the data, and a lost disk loses it; {_ADD}")
+    elif after < before and after:
+        notice(f"without {name}, the cluster survives the loss of only {after} more, not {before}; {_ADD}")
+    elif after < before:
+        notice(f"without {name}, the cluster stops if it loses another node; {_ADD}")
+
+
+def _find(cluster: Mapping[str, Any], text: str) -> Row:
+    """The node with this name, or else this number. Raises Failure if there is none."""
+    nodes: Sequence[Row] = cluster["nodes"]
+    for field in ("name", "node"):
+        for node in nodes:
+            if str(node[field]) == text:
+                return node
+    names = ", ".join(node["name"] for node in nodes)
+    raise Failure(f"there is no node {text}; the nodes are {names}", NOT_FOUND)
+
+
+async def _until_gone(client: Any, node: int) -> None:
+    def left(cluster: Mapping[str, Any]) -> int:
+        return sum(one["replicas"] for one in cluster["nodes"] if one["node"] == node)
+
+    def is_gone(cluster: Mapping[str, Any]) -> bool:
+        return all(one["node"] != node for one in cluster["nodes"])
+
+    await wait_until(client, "replicas moved", left, is_gone)

@@ -1,0 +1,103 @@
+"""``quorate quota``: how much a namespace may hold."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final, Literal
+
+from quorate.ops.cli.arguments import NamespaceName, Whole
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import DONE, UsageError, done_if
+from quorate.ops.cli.output import Answer, Column, write_result, write_rows
+from quorate.ops.cli.program import App, Parameter
+from quorate.shards.system.quotas import KINDS, Kind, flag
+
+app: Final = App("quota", help="Quotas of namespaces.")
+
+_Limit = Annotated[Whole | None, Parameter(metavar="N")]
+_QUOTAS: Final = (Column("namespace"), Column("keys"), Column("quota"), "reached")
+_OTHERS: Final = tuple((kind, f"{kind}_quota") for kind in KINDS[1:])
+"""The columns of each kind but the keys."""
+
+
+@app.command
+async def set_(
+    namespace: NamespaceName, /, *, keys: _Limit = None, bytes: _Limit = None, waiting_calls: _Limit = None,
+    watches: _Limit = None, common: Common = DEFAULTS
+) -> int:
+    """Limit what a namespace may use.
+
+    It is counted every ten seconds. Once a limit is reached, calls that may need more are refused. Limits
+    that you do not name stay as they are.
+
+    Parameters
+    ----------
+    namespace
+        The namespace. '' is the default one.
+    keys
+        Keys, elements and entries of all its primitives together. One without any counts as 1.
+    bytes
+        The size of its keys and values, as they are stored.
+    waiting_calls
+        Calls that wait for a lock, an element of a queue, a message or the like.
+    watches
+        Watches. One of a whole partitioned primitive counts once for each partition.
+    """
+    named = {Kind.KEYS: keys, Kind.BYTES: bytes, Kind.WAITING: waiting_calls, Kind.WATCHES: watches}
+    limits = {kind: limit for kind, limit in named.items() if limit is not None}
+    if not limits:
+        raise UsageError(f"name a limit: {', '.join(map(flag, KINDS))}")
+    for kind, limit in limits.items():
+        if limit < 1:
+            text = f"{flag(kind)} {limit}: expected 1 or more"
+            raise UsageError(f"{text}; `quorate quota remove` removes a quota")
+    async with changing(common) as client:
+        if limits.keys() == {Kind.KEYS}:  # Nodes of an older release know this request only.
+            answer = await administer(client, "quota-set", namespace, keys)
+        else:
+            pairs = [part for pair in limits.items() for part in pair]
+            answer = await administer(client, "limits-set", namespace, *pairs)
+    return await write_result(common.write, Answer(answer))
+
+
+@app.command
+async def remove(
+    namespace: NamespaceName, /, *, only: Literal["keys", "bytes", "waiting-calls", "watches"] | None = None,
+    common: Common = DEFAULTS,
+) -> int:
+    """Remove the quotas of a namespace.
+
+    Exit code 3: it has none.
+
+    Parameters
+    ----------
+    namespace
+        The namespace. '' is the default one.
+    only
+        Remove this limit, and leave the others.
+    """
+    async with changing(common) as client:
+        if only is None:
+            answer = await administer(client, "quota-set", namespace, 0)
+            had = answer["former"] or answer.get("limits")
+        else:
+            kind = only.replace("-", "_")
+            answer = await administer(client, "limits-set", namespace, kind, 0)
+            had = kind in answer["former"]
+    what = "quota" if only is None else f"quota of {only}"
+    code = done_if(had, f"the namespace {namespace!r} has no {what}; `quorate quota ls` lists them")
+    return await write_result(common.write, Answer(answer, code=code))
+
+
+@app.command
+async def ls(*, common: Common = DEFAULTS) -> int:
+    """List quotas, with what was counted last."""
+    async with reading(common) as client:
+        answer = await administer(client, "quotas")
+    rows = answer["quotas"]
+    # A table for people leaves out what no namespace limits. Programs find each column at its place.
+    shown = [
+        column for used, quota in _OTHERS for column in (used, quota)
+        if common.write != "table" or any(row.get(quota) is not None for row in rows)
+    ]
+    write_rows(common.write, (*_QUOTAS, *shown), rows)
+    return DONE

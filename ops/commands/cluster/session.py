@@ -1,0 +1,119 @@
+"""``quorate session``: the sessions of clients: list, inspect, end."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import SessionId, Whole
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, UsageError, done_if
+from quorate.ops.cli.output import Answer, Column, Format, Row, write_result, write_rows
+from quorate.ops.cli.program import App
+from quorate.ops.cli.values import show_seconds
+from quorate.router.client.client import Client
+from quorate.shards.monitoring.sessions import merged, registrations
+
+app: Final = App("session", help="Sessions of clients, and the locks and leases that they hold.")
+
+_ID_LENGTH: Final = 32
+
+
+def _ms(value: Any) -> str:
+    return show_seconds(value / 1000)
+
+
+def _count(value: Any) -> str:
+    return str(len(value))
+
+
+_TIMES: Final = (Column("timeout_ms", _ms, "timeout"), Column("heard_ms_ago", _ms, "heard"), Column("ending"))
+_HOLDINGS: Final = (Column("held", title="holds"), Column("waiting", title="waits"))
+_PARTS: Final = ("group", "id", "number", "timeout_ms", "heard_ms_ago", "ending", "holdings", "waiting")
+
+
+def _write(format: Format, sessions: Sequence[Row], own: Sequence[str | Column]) -> None:
+    """Prints sessions. ``own``: the first columns. ``holdings`` counts what a session holds or waits for."""
+    if format == "table":
+        rows = [{**one, "held": one["holdings"] - (one["waiting"] or 0)} for one in sessions]
+        write_rows(format, (*own, *_HOLDINGS, *_TIMES), rows)
+    else:
+        write_rows(format, (*own, "holdings", *_TIMES, "waiting"), sessions)
+
+
+@app.command
+async def ls(*, group: Whole | None = None, common: Common = DEFAULTS) -> int:
+    """List sessions: in how many groups they are, what they hold or wait for, and when they were renewed.
+
+    Parameters
+    ----------
+    group
+        Only sessions that are registered in this group.
+    """
+    async with reading(common) as client:
+        sessions = merged([one async for one in registrations(client, partial(administer, client), group)])
+    _write(common.write, sessions, ("id", Column("groups", _count)))
+    return DONE
+
+
+@app.command
+async def show(id: SessionId, /, *, common: Common = DEFAULTS) -> int:
+    """Print a session's registrations, one for each group that it uses.
+
+    Exit code 3: there is no such session.
+
+    Parameters
+    ----------
+    id
+        The session's id, or a unique prefix of it.
+    """
+    beginning = _checked(id)
+    async with reading(common) as client:
+        found = await _find(client, beginning)
+        parts = [] if found is None else await administer(client, "session", found)
+    if not parts:
+        raise Failure(_unknown(id), NOT_FOUND)
+    _write(common.write, [{name: one.get(name) for name in _PARTS} for one in parts], ("group", "number"))
+    return DONE
+
+
+@app.command
+async def end(id: SessionId, /, *, common: Common = DEFAULTS) -> int:
+    """End a session: its client can no longer renew it, and its locks are released when it expires.
+
+    The client learns of it before that, in time to stop its work. Exit code 3: there is no such session.
+
+    Parameters
+    ----------
+    id
+        The session's id, or a unique prefix of it.
+    """
+    beginning = _checked(id)
+    async with changing(common) as client:
+        found = await _find(client, beginning)
+        groups = [] if found is None else await administer(client, "session-end", found)
+    code = done_if(groups, _unknown(id))
+    return await write_result(common.write, Answer({"id": found or id, "groups": groups}, code=code))
+
+
+def _unknown(id: str) -> str:
+    return f"there is no session {id}; `quorate session ls` lists them"
+
+
+def _checked(id: str) -> str:
+    wanted = id.lower()
+    if not 0 < len(wanted) <= _ID_LENGTH or set(wanted) - set("0123456789abcdef"):
+        raise UsageError(f"{id!r} is not a session id: expected up to {_ID_LENGTH} hexadecimal digits")
+    return wanted
+
+
+async def _find(client: Client, beginning: str) -> str | None:
+    """The id that has this prefix, or None. Raises Failure if several sessions match."""
+    if len(beginning) == _ID_LENGTH:
+        return beginning
+    every = registrations(client, partial(administer, client))
+    found = {one["id"] async for one in every if one["id"].startswith(beginning)}
+    if len(found) > 1:
+        raise Failure(f"{len(found)} sessions have ids that begin with {beginning}; type more of the id")
+    return found.pop() if found else None

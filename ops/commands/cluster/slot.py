@@ -1,0 +1,158 @@
+"""``quorate slot``: the groups and nodes that hold each slot, name and key."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from itertools import groupby
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import Flag, KeyKind, PrimitiveName, Ranges, Whole
+from quorate.ops.cli.common import DEFAULTS, NAMING, Common, Naming, administer, changing, reading
+from quorate.ops.cli.exits import DONE, NOT_FOUND
+from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
+from quorate.ops.cli.program import App
+from quorate.ops.cli.values import parse_key
+from quorate.ops.commands.cluster.changes import UNFINISHED_MOVES, changing_slowly, until_slots_rest
+from quorate.primitives.wire.codec import Key, encode_key
+from quorate.router.shardmap import ShardMap
+from quorate.router.slots import partition_of_key, slot_of_name
+
+app: Final = App("slot", help="Slots: find the group and node of a name or key, move slots.")
+
+_GROUPS: Final = ("group", "slots", Column("leader"), Column("replicas"))
+_PLACES: Final = (
+    Column("partition"), "slot", "group", Column("leader"), Column("replicas")
+)
+_RANGES: Final = ("first", "last", "group", "epoch", Column("leader"))
+
+
+@app.command
+async def map_(*, ranges: Flag = False, common: Common = DEFAULTS) -> int:
+    """List the groups with their number of slots, their leaders and replicas.
+
+    Parameters
+    ----------
+    ranges
+        List ranges of slots instead, each with its group and epoch.
+    """
+    async with reading(common) as client:
+        shard_map = await client.shard_map()
+    if ranges:
+        write_rows(common.write, _RANGES, _runs(shard_map))
+    else:
+        groups = [group_row(shard_map, group) for group in sorted(shard_map.groups)]
+        write_rows(common.write, _GROUPS, groups)
+    return DONE
+
+
+@app.command
+async def locate(
+    name: PrimitiveName, key: str | None = None, /, *, key_as: KeyKind = "text", common: Naming = NAMING
+) -> int:
+    """Print the slots, groups and nodes that hold a primitive, or one of its keys.
+
+    If the name does not exist, print where it would be registered, with exit code 3.
+
+    Parameters
+    ----------
+    name
+        The primitive's name.
+    key
+        Only the partition of this key or element.
+    key_as
+        Type of KEY: text, a 64-bit integer, or bytes in hexadecimal.
+    """
+    name = common.full_name(name)
+    wanted = None if key is None else parse_key(key, key_as)
+    async with reading(common) as client:
+        info = await client.admin("primitive-info", name)
+        shard_map = await client.shard_map()
+        if info is None:
+            places = [place_of_name(shard_map, client.namespace, name)]
+        else:
+            places = places_of(shard_map, info, wanted)
+    write_rows(common.write, _PLACES, places)
+    return NOT_FOUND if info is None else DONE
+
+
+@app.command
+async def move(
+    slots: Ranges, group: Whole, /, *, background: Flag = False, common: Common = DEFAULTS
+) -> int:
+    """Move slots to another group. Their keys are served meanwhile.
+
+    Parameters
+    ----------
+    slots
+        The slots, such as 17 or 0-99,200.
+    group
+        The number of the group that gets them.
+    background
+        Do not wait until the slots have moved.
+    """
+    bounds = [bound for first_and_last in slots for bound in first_and_last]
+    if background:
+        async with changing(common) as client:
+            answer = await administer(client, "slot-move", group, *bounds)
+    else:
+        async with changing_slowly(common) as (client, change):
+            answer = await administer(client, "slot-move", group, *bounds)
+            change.unfinished = UNFINISHED_MOVES
+            await until_slots_rest(client)
+    return await write_result(common.write, Answer(answer))
+
+
+def group_row(shard_map: ShardMap, group: Any) -> Row:
+    """A row of ``slot map``, from the shard map."""
+    return {
+        "group": group,
+        "slots": len(shard_map.slots_of(group)),
+        "leader": node_name(shard_map, shard_map.leaders.get(group)),
+        "replicas": replicas_of(shard_map, group),
+    }
+
+
+def _runs(shard_map: ShardMap) -> list[Row]:
+    rows: list[Row] = []
+    first = 0
+    for (group, epoch), run in groupby(zip(shard_map.owners, shard_map.epochs, strict=True)):
+        after = first + sum(1 for _ in run)
+        leader = node_name(shard_map, shard_map.leaders.get(shard_map.group(first)))
+        rows.append({"first": first, "last": after - 1, "group": group, "epoch": epoch, "leader": leader})
+        first = after
+    return rows
+
+
+def node_name(shard_map: ShardMap, node: Any) -> str | None:
+    """A node's name, or its number if the map does not have it; None for None."""
+    info = shard_map.nodes.get(node)
+    return None if node is None else str(node) if info is None else info.name
+
+
+def replicas_of(shard_map: ShardMap, group: Any) -> list[str | None]:
+    """The names of a group's nodes."""
+    return [node_name(shard_map, node) for _, node in shard_map.groups[group].replicas]
+
+
+def _place(shard_map: ShardMap, slot: int, partition: int | None) -> Row:
+    group = shard_map.group(slot)
+    return {
+        "partition": partition, "slot": slot, "group": group,
+        "leader": node_name(shard_map, shard_map.leaders.get(group)),
+        "replicas": replicas_of(shard_map, group),
+    }
+
+
+def place_of_name(shard_map: ShardMap, namespace: str, name: str) -> Row:
+    """The place of a name's catalog row, whether the name exists or not."""
+    return _place(shard_map, slot_of_name(shard_map.salt, namespace, name), None)
+
+
+def places_of(shard_map: ShardMap, info: Mapping[str, Any], key: Key | None = None) -> list[Row]:
+    """The places of a primitive's partitions, or only of the one that holds ``key``. ``info`` is its
+    description from the cluster."""
+    partitions = info["partitions"]
+    if key is not None and not info["pinned"]:
+        at = partition_of_key(shard_map.salt, encode_key(key), len(partitions))
+        partitions = partitions[at : at + 1]
+    return [_place(shard_map, one["slot"], one["partition"]) for one in partitions]

@@ -1,0 +1,155 @@
+"""``quorate snapshot``: saves backups of a cluster, checks them, and restores them."""
+
+from __future__ import annotations
+
+import math
+import time
+from typing import Annotated, Any, Final
+
+import trio
+
+from quorate.ops.backups.archive import BackupDamaged
+from quorate.ops.cli.arguments import Directory, Positive, Target
+from quorate.ops.cli.common import DEFAULTS, Common, waiting
+from quorate.ops.cli.exits import Failure, UsageError, notice
+from quorate.ops.cli.output import Answer, Format, write_result
+from quorate.ops.cli.program import App, Parameter
+from quorate.ops.cli.progress import Progress
+from quorate.ops.nodes.config import GROUPS_MAX, check_node_name
+from quorate.shards.peers.founding import NODES_MAX
+
+app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, restore.")
+
+Written = Annotated[Format, Parameter(name=["--write", "-w"])]
+
+
+def _sized(size: int) -> str:
+    """A size for people."""
+    number = float(size)
+    for unit in ("bytes", "KiB", "MiB", "GiB"):
+        if number < 1024:
+            return f"{number:.3g} {unit}" if number < 1000 else f"{number:.0f} {unit}"
+        number /= 1024
+    return f"{number:.4g} TiB"
+
+
+@app.command
+async def save(target: Target, /, *, keep: Positive | None = None, common: Common = DEFAULTS) -> int:
+    """Save a backup of the whole cluster, while it serves.
+
+    A directory gets a new file, which stores only what has changed since the other backups there. A file that
+    exists is replaced once the new backup is complete.
+
+    Parameters
+    ----------
+    target
+        A directory that exists, or a file.
+    keep
+        Then delete the oldest backups in the directory beyond this number.
+    """
+    if keep is not None and not target.is_dir():
+        raise UsageError(f"--keep needs a directory that exists, and {target} is none")
+    from quorate.ops.backups.saving import save as save_backup  # loads a part of the node
+
+    async with waiting(common) as client:
+        with Progress("steps", guesses=False) as progress:
+            try:
+                saved = await save_backup(client, target, keep=keep, tell=progress.doing)
+            except OSError as error:
+                raise Failure(f"cannot save {target}: {(error.strerror or str(error)).lower()}") from None
+    record = {
+        "path": str(saved.path), "groups": saved.groups, "entries": saved.entries, "bytes": saved.size,
+        "written": saved.written,
+    }
+    plain = f"{saved.path}: {saved.groups} groups, {_sized(saved.size)}; wrote {_sized(saved.written)}"
+    return await write_result(common.write, Answer(record, plain))
+
+
+@app.command
+async def verify(source: Target, /, *, write: Written = "table") -> int:
+    """Check a backup completely, and print what is in it.
+
+    Exit code 1: it is damaged, cut off, or no backup.
+
+    Parameters
+    ----------
+    source
+        The file, or a directory, whose newest backup is checked.
+    """
+    from quorate.ops.backups.restoring import newest
+    from quorate.ops.backups.restoring import verify as verify_backup
+
+    try:
+        found = await trio.to_thread.run_sync(lambda: verify_backup(newest(source)), abandon_on_cancel=True)
+    except BackupDamaged as error:
+        raise Failure(str(error)) from None
+    return await write_result(write, Answer(_described(found), _line(found)))
+
+
+@app.command
+def restore(
+    source: Target, data: Directory, /, *, name: str, groups: Positive | None = None,
+    replicas: Positive | None = None,
+) -> int:
+    """Create the data directory of a new cluster's first node, with everything in a backup.
+
+    Start the node with `quorate serve`, and let other nodes join it. All sessions have ended, so locks are
+    free. Revisions and fencing tokens go on above all former ones. Users, roles and tokens are those of the
+    backup: tokens that were revoked later are valid again.
+
+    Parameters
+    ----------
+    source
+        The file, or a directory, whose newest backup is restored.
+    data
+        The node's data directory. It must be empty, or not exist.
+    name
+        The node's name.
+    groups
+        Number of data groups. Default: as in the backup. The node evens out their slots while it serves.
+    replicas
+        Copies of each group, once there are enough nodes. Default: as in the backup.
+    """
+    from quorate.ops.backups.restoring import newest
+    from quorate.ops.backups.restoring import restore as restore_backup
+    from quorate.shards.offline.restoring import Wishes
+
+    check_node_name(name)
+    for flag, value, most in (("groups", groups, GROUPS_MAX), ("replicas", replicas, NODES_MAX)):
+        if value is not None and value > most:
+            raise UsageError(f"--{flag} {value}: expected a number from 1 to {most}")
+    try:
+        summary, restored = restore_backup(newest(source), data, name, Wishes(groups, replicas))
+    except BackupDamaged as error:
+        raise Failure(f"{error}; nothing was restored") from None
+    notice(
+        f"restored {_line(summary)}; {restored.sessions} sessions ended; start the node with "
+        f"`quorate serve --name {name} --data {data} --listen HOST:PORT --peer HOST:PORT`, and if the "
+        "cluster used TLS with --tls-ca, --tls-cert and --tls-key"
+    )
+    if restored.tokens:
+        notice(
+            f"{restored.tokens} tokens are valid as they were at {_moment(summary.time)}: those revoked "
+            "since then are valid again, and newer ones are not; see `quorate token ls`, and end what must "
+            "not be valid with `quorate token revoke`; if you have no valid token, "
+            f"`quorate access recover {data}` on the node's computer makes one"
+        )
+    return 0
+
+
+def _described(found: Any) -> dict[str, Any]:
+    return {
+        "path": str(found.path), "cluster": found.cluster, "time": _moment(found.time),
+        "groups": found.groups, "entries": found.entries, "bytes": found.size,
+    }
+
+
+def _line(found: Any) -> str:
+    return (
+        f"{found.path}: cluster {found.cluster}, saved {_moment(found.time)}, {found.groups} groups, "
+        f"{found.entries} entries, {_sized(found.size)}"
+    )
+
+
+def _moment(seconds: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(math.floor(seconds)))

@@ -1,0 +1,246 @@
+"""``quorate status``: nodes and groups as one node sees them, and a comparison of replicas."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.arguments import Flag
+from quorate.ops.cli.common import DEFAULTS, Common, after_elections, within_limit
+from quorate.ops.cli.exits import DONE, FAILED, UNAVAILABLE, Failure
+from quorate.ops.cli.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
+from quorate.ops.cli.values import show_bytes, show_seconds
+from quorate.ops.commands.cluster.condition import SLOW, WAITING, Condition, reasons, title
+from quorate.ops.commands.cluster.survey import ask_directly
+
+
+def _moment(seconds: float | None) -> str:
+    """A time of day, in UTC."""
+    return "-" if seconds is None else time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
+
+
+HASHES_TIMEOUT_S: Final = 600.0
+"""The default time limit with ``--hashes``. A node stops waiting 20 s after the last hash it received."""
+
+_NODES: Final = ("node", "name", "client", "peer", Column("connected"))
+_GROUPS: Final = (
+    "group", "role", Column("leader"), "term", "commit", "applied", "revision", "sessions", "slots"
+)
+_CLUSTER: Final = ("level", Column("spare_after_s", show_seconds, "spare after"))
+_BACKUP: Final = (
+    "node", Column("began", _moment), Column("ended", _moment), Column("bytes"), Column("written"),
+    Column("path"), Column("error"),
+)
+_USAGE: Final = ("resident_bytes", "group_bytes", "cpu_percent", "cpu_s")
+_COUNTS: Final = ("calls", "slow", "refused", "elections_won")
+_PROCESS: Final = (
+    "node", Column("resident_bytes", show_bytes, "memory"),
+    Column("cpu_percent", lambda share: "-" if share is None else f"{share:g}%", "cpu"),
+    "calls", "slow", "refused", Column("elections_won", title="elections won"),
+)
+_REASONS: Final = ("weight", "text", "more")
+_Part = tuple[str, Columns, Sequence[Row]]
+"""A kind of rows, their columns, and the rows."""
+CONDITION_S: Final = 2.0
+"""Nodes that take longer to say how they are count as down."""
+_SPARE_S: Final = 0.1
+"""The command stops waiting for hashes so long before its time limit."""
+_ALARMS: Final = ("group", "machine", "class", "differs")
+_HASHES: Final = ("group", "revision", "rows", "replicas", Column("equal"), "hash")
+_OF_HASHES: Final = ("hashes", "hashes_missing", "hashes_left_out")
+"""The fields that ``--hashes`` adds. They stay true when leaders change, and may have taken minutes."""
+NAMED_MAX: Final = 8
+"""Groups or replicas in an error message."""
+
+
+async def status(
+    *, hashes: Flag = False, replicas: Flag = False, common: Common = DEFAULTS
+) -> int:
+    """Print whether the cluster is healthy, its nodes and groups, who waits for whom, and slow calls.
+
+    Nodes and groups are printed as the node that answers sees them. Exit code 5: a group has no leader. With
+    --hashes, 1: the replicas of a group differ; 5: the hash of a replica is missing. With --replicas, 5: a
+    replica is missing, down or behind. Then do not stop another node.
+
+    Parameters
+    ----------
+    hashes
+        Also check that all replicas of each group hold the same state.
+    replicas
+        Also check that all replicas of each group are up, and have caught up.
+    """
+    if hashes and common.timeout is None:
+        common = replace(common, timeout=HASHES_TIMEOUT_S)
+    async with within_limit(common, changes=False) as client:
+        condition = Condition(client, partial(ask_directly, identity=common.identity(), limit_s=CONDITION_S))
+
+        async def look(*, hashes: bool = False) -> dict[str, Any]:
+            found = await client.status(hashes=hashes)
+            return {**found, **(await condition.ask(found, CONDITION_S) or {})}
+
+        first = await (_with_hashes(look) if hashes else look())
+        status = await after_elections(first, _is_final, look)
+    status |= {name: first[name] for name in _OF_HASHES if name in first}
+    compared = compare(status.get("hashes", []))
+    write(common.write, status, compared)
+    check_equal(compared)
+    check_leaders(status)  # A group without a leader logs no marker, so it has no hashes either.
+    if hashes:
+        check_complete(status, common.limit_s)
+    if replicas:
+        check_replicas(status)
+    return DONE
+
+
+async def _with_hashes(look: Callable[..., Awaitable[dict[str, Any]]]) -> dict[str, Any]:
+    """The status with hashes. If they do not arrive within the time limit, a status without them that was
+    taken shortly before: it may show why."""
+    limit = trio.current_effective_deadline() - _SPARE_S
+    found: list[dict[str, Any]] = []
+
+    async def look_late() -> None:
+        await trio.sleep_until(limit - min(2 * CONDITION_S, (limit - trio.current_time()) / 2))
+        found.append(await look())
+        await trio.sleep_until(limit)
+        nursery.cancel_scope.cancel()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(look_late)
+        found.append(await look(hashes=True))
+        nursery.cancel_scope.cancel()
+    return found[-1]
+
+
+def _leaderless(status: Mapping[str, Any]) -> Sequence[int]:
+    """The groups of the cluster without a leader. The node that answers may have no replica of them."""
+    groups: Sequence[int] = status.get("led", {}).get("leaderless", ())
+    return groups
+
+
+def _is_final(status: Mapping[str, Any]) -> bool:
+    """Whether the command stops asking: all groups have leaders, or at least half of the nodes are down."""
+    nodes = status["nodes"]
+    is_led = status["ready"] and not _leaderless(status)
+    return is_led or 2 * sum(node["connected"] for node in nodes) <= len(nodes)
+
+
+def _named(groups: Sequence[int]) -> str:
+    return ", ".join(map(str, groups[:NAMED_MAX])) + (" …" if len(groups) > NAMED_MAX else "")
+
+
+def check_leaders(status: Mapping[str, Any]) -> None:
+    """Raises Failure if a group has no leader, or the node that answers is not ready."""
+    if leaderless := _leaderless(status):
+        raise Failure(f"no leader in group {_named(leaderless)}", UNAVAILABLE)
+    if not status["ready"]:
+        why = "it may be starting, or cut off from other nodes"
+        raise Failure(f"node {status['node']} is not ready; {why}: try again, or ask another", UNAVAILABLE)
+
+
+def check_replicas(status: Mapping[str, Any]) -> None:
+    """Raises Failure if a replica is missing, down or behind, or if that is unknown."""
+    if "led" not in status:
+        raise Failure("no answer says whether all replicas are up; try again", UNAVAILABLE)
+    if incomplete := status["led"]["incomplete"]:
+        raise Failure(f"a replica is missing, down or behind in group {_named(incomplete)}", UNAVAILABLE)
+
+
+def compare(hashes: Sequence[Row]) -> list[dict[str, Any]]:
+    """One row for each group: how many replicas sent a hash, and whether all hashes are equal."""
+    groups: dict[int, list[Row]] = {}
+    for one in hashes:
+        groups.setdefault(one["group"], []).append(one)
+    rows = []
+    for group, replicas in sorted(groups.items()):
+        first = replicas[0]
+        equal = all((one["revision"], one["hash"]) == (first["revision"], first["hash"]) for one in replicas)
+        rows.append({
+            "group": group, "revision": first["revision"], "rows": first["rows"], "replicas": len(replicas),
+            "equal": equal, "hash": first["hash"],
+        })
+    return rows
+
+
+def check_equal(compared: Sequence[Row]) -> None:
+    """Raises Failure if replicas differ."""
+    differing = [str(row["group"]) for row in compared if not row["equal"]]
+    if differing:
+        raise Failure(f"replicas differ in group {', '.join(differing)}", FAILED)
+
+
+def check_complete(status: Mapping[str, Any], limit_s: float) -> None:
+    """Raises Failure if the hashes of replicas are missing."""
+    if "hashes" not in status:
+        down = ", ".join(node["name"] for node in status["nodes"] if not node["connected"])
+        why = f"these nodes are down: {down}" if down else "a large state takes minutes: raise --timeout"
+        raise Failure(f"the hashes did not arrive within {limit_s:g} s; {why}", UNAVAILABLE)
+    missing = status.get("hashes_missing", [])
+    if missing:
+        names = ", ".join(f"group {group} on node {node}" for group, node in missing[:NAMED_MAX])
+        more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
+        why = "the node may be down, or the replica was just restored from a snapshot: try again"
+        raise Failure(f"no hash from {names}{more}; {why}", UNAVAILABLE)
+    if left_out := status.get("hashes_left_out"):
+        raise Failure(f"the hashes of {left_out} replicas did not fit into the answer", UNAVAILABLE)
+
+
+def write(format: Format, status: Mapping[str, Any], compared: Sequence[Row]) -> None:
+    """Prints a status: all of it as JSON, otherwise its nodes, groups, settings and compared hashes."""
+    if format in ("json", "jsonl"):
+        write_answer(format, status)
+    elif format == "simple":
+        for kind, columns, rows in _parts(status, compared):
+            write_rows(format, ("kind", *columns), [{"kind": kind, **row} for row in rows])
+    else:
+        _write_tables(status, compared)
+
+
+def _parts(status: Mapping[str, Any], compared: Sequence[Row]) -> list[_Part]:
+    """What ``simple`` prints: the kind of the rows, their columns, and the rows."""
+    parts: list[_Part] = [
+        ("node", _NODES, status["nodes"]), ("group", _GROUPS, status["groups"]),
+    ]
+    if status.get("usage") is not None:
+        parts.append(("usage", _USAGE, [status["usage"]]))
+    if status.get("counts") is not None:
+        parts.append(("counts", _COUNTS, [status["counts"]]))
+    return [*parts, *_of_cluster(status, compared), ("problem", _REASONS, status.get("health", ()))]
+
+
+def _of_cluster(status: Mapping[str, Any], compared: Sequence[Row]) -> Iterator[_Part]:
+    """The parts that every format prints alike."""
+    if status.get("spare_after_s") is not None:
+        yield "cluster", _CLUSTER, [status]
+    if status.get("backup") is not None:
+        yield "backup", _BACKUP, [status["backup"]]
+    if status.get("alarms"):
+        yield "alarm", _ALARMS, status["alarms"]
+    if "hashes" in status:
+        yield "hash", _HASHES, compared
+
+
+def _write_tables(status: Mapping[str, Any], compared: Sequence[Row]) -> None:
+    if "health" in status:
+        write_line("\n".join([title(status), *reasons(status), ""]))
+    names = {node["node"]: node["name"] for node in status["nodes"]}
+    groups = [{**group, "leader": names.get(group["leader"], group["leader"])} for group in status["groups"]]
+    parts: list[tuple[Columns, Sequence[Row]]] = [(_NODES, status["nodes"]), (_GROUPS, groups)]
+    if status.get("usage") is not None:
+        process = {"node": names.get(status["node"]), **status["usage"], **(status.get("counts") or {})}
+        parts.append((_PROCESS, [process]))
+    parts += [(columns, rows) for _, columns, rows in _of_cluster(status, compared)]
+    if status.get("waiting"):
+        parts.append((WAITING, status["waiting"]))
+    if status.get("slow"):
+        parts.append((SLOW, status["slow"]))
+    for at, (columns, rows) in enumerate(parts):
+        if at:
+            write_line("")
+        if columns is _GROUPS:
+            write_line(f"groups, as {names.get(status['node'], 'this node')} sees them:")
+        write_rows("table", columns, rows)

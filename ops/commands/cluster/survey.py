@@ -1,0 +1,95 @@
+"""The status of every node, asked of each one directly."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.common import Identity
+from quorate.ops.cli.output import Row
+from quorate.primitives.errors import QuorateError
+from quorate.router.client.client import Client, attach
+
+
+async def ask_directly(nodes: Iterable[Row], identity: Identity, limit_s: float) -> dict[int, Row]:
+    """The status of each of these nodes that answers within ``limit_s``, over a connection of its own."""
+    answers: dict[int, Row] = {}
+
+    async def ask(node: Row) -> None:
+        try:
+            async with attach([node["client"]], **identity) as client:
+                status = await client.status()
+        except QuorateError:
+            return  # The caller misses its answer.
+        if status["node"] == node["node"]:  # Otherwise the client had lost this one, and asked another.
+            answers[node["node"]] = status
+
+    with trio.move_on_after(limit_s):
+        async with trio.open_nursery() as nursery:
+            for node in nodes:
+                nursery.start_soon(ask, node)
+    return answers
+
+
+class Survey:
+    """Asks every node for its status, over connections that :meth:`run` keeps open. Used by one task."""
+
+    def __init__(self, client: Client, identity: Identity | None = None) -> None:
+        """``identity`` is that of ``client``."""
+        self._first: Final = client
+        self._identity: Final = identity or Identity(credentials=None, token=None)
+        self._clients: Final[dict[str, Client]] = {}
+        """A client for each node, by the node's address."""
+        self._ready: Final[dict[str, trio.Event]] = {}
+        self._send, self._receive = trio.open_memory_channel[str](math.inf)  # as many as there are nodes
+        self.status: Mapping[str, Any] = {"nodes": ()}
+        """What the node to which ``client`` is connected said last."""
+
+        self._answers: Mapping[int, Row] = {}
+
+    async def again(self, nodes: Iterable[Row]) -> Mapping[int, Row]:
+        """What these nodes have answered last, if they did at the last survey."""
+        wanted = {node["node"] for node in nodes}
+        return {node: status for node, status in self._answers.items() if node in wanted}
+
+    async def run(self) -> None:
+        """Keeps a connection to each node that :meth:`ask` has found, until cancelled."""
+        async with trio.open_nursery() as nursery:
+            async for address in self._receive:
+                nursery.start_soon(self._keep, address)
+
+    async def _keep(self, address: str) -> None:
+        # Logs nothing: the page shows which nodes are down.
+        async with attach([address], **self._identity) as client:
+            self._clients[address] = client
+            self._ready[address].set()
+            await trio.sleep_forever()
+
+    async def ask(self, limit_s: float) -> tuple[list[Mapping[str, Any]], dict[int, Mapping[str, Any]]]:
+        """The nodes of the cluster, and the status of each that answers within ``limit_s``. Only the first
+        survey waits for a node to answer; later ones show a cluster that is down."""
+        with trio.move_on_after(limit_s if self.status["nodes"] else math.inf):
+            self.status = await self._first.status()
+        nodes = self.status["nodes"]
+        for node in nodes:
+            if node["client"] not in self._ready:
+                self._ready[node["client"]] = trio.Event()
+                self._send.send_nowait(node["client"])
+        answers: dict[int, Mapping[str, Any]] = {}
+
+        async def one(node: Mapping[str, Any]) -> None:
+            await self._ready[node["client"]].wait()
+            status = await self._clients[node["client"]].status()
+            # The client may have learned of other nodes and asked one of them instead.
+            if status["node"] == node["node"]:
+                answers[node["node"]] = status
+
+        with trio.move_on_after(limit_s):
+            async with trio.open_nursery() as nursery:
+                for node in nodes:
+                    nursery.start_soon(one, node)
+        self._answers = answers
+        return nodes, answers

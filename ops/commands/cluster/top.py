@@ -1,0 +1,87 @@
+"""``quorate top``: the load of nodes and groups, refreshed until interrupted."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import AsyncGenerator
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.arguments import Positive, Seconds
+from quorate.ops.cli.common import DEFAULTS, Common, connected, reach
+from quorate.ops.cli.output import Live, Row
+from quorate.ops.commands.cluster.condition import Condition
+from quorate.ops.commands.cluster.survey import Survey
+from quorate.ops.commands.cluster.top_page import fitted, printed, simple
+from quorate.ops.commands.data.following import follow, until_ended
+from quorate.shards.monitoring.rates import Statuses, frame
+
+INTERVAL_S: Final = 1.0
+_PATIENCE_S: Final = 1.0
+"""A node that takes longer to answer is shown as down."""
+
+
+async def top(
+    *, interval: Seconds = INTERVAL_S, count: Positive | None = None, common: Common = DEFAULTS
+) -> int:
+    """Show whether the cluster is healthy, its load, who waits for whom, and slow calls.
+
+    The page is refreshed until interrupted. A small terminal shows the busiest groups and fewer columns.
+    "entries/s" counts committed log entries, and "calls/s" the calls that a node has served. "behind" is how
+    many entries the slowest replica still has to apply. "cpu" is the node's share of one processor since the
+    last refresh. -w jsonl prints one object for each refresh.
+
+    Parameters
+    ----------
+    interval
+        Time between refreshes.
+    count
+        Stop after this many refreshes.
+    """
+    async with connected(common, tells=False) as client:
+        await reach(client, common)
+        survey = Survey(client, common.identity())
+        condition = Condition(client, survey.again)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(survey.run)
+            frames = _frames(survey, condition, interval)
+            if common.write == "table" and sys.stdout.isatty():
+                code = await _live(common, frames, count)
+            else:
+                code = await follow(common, _PAGES, frames, count=count)
+            nursery.cancel_scope.cancel()
+    return code
+
+
+async def _frames(
+    survey: Survey, condition: Condition, interval_s: float
+) -> AsyncGenerator[Row, None]:
+    before: Statuses | None = None
+    before_at = trio.current_time()
+    while True:
+        now = trio.current_time()
+        nodes, answers = await survey.ask(_PATIENCE_S)
+        more: dict[str, Any] = {}
+        with trio.move_on_after(_PATIENCE_S):
+            more = await condition.ask(survey.status, _PATIENCE_S) or {}
+        yield {**frame(nodes, answers, before, now - before_at), **more}
+        before, before_at = answers, now
+        await trio.sleep_until(now + interval_s)
+
+
+_PAGES: Final = Live(printed, simple=simple)
+
+
+async def _live(common: Common, frames: AsyncGenerator[Row, None], count: int | None) -> int:
+    """Redraws a full-screen page with each frame; the terminal is restored at the end."""
+    from rich.console import Console
+    from rich.live import Live as Screen
+
+    console = Console(file=sys.stdout, highlight=False)
+    with Screen(console=console, screen=True, auto_refresh=False) as screen:
+
+        async def draw(shown: Row) -> None:
+            screen.update(fitted(console, shown), refresh=True)
+
+        return await until_ended(common, frames, draw, count=count)

@@ -1,0 +1,157 @@
+"""Commands that print events until they are interrupted."""
+
+from __future__ import annotations
+
+import math
+import signal
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from dataclasses import asdict, is_dataclass
+from inspect import signature
+from typing import Annotated, Any, Final
+
+import trio
+
+from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Prefix, Revision, read_by
+from quorate.ops.cli.common import DEFAULTS, Common, cancel_when_ended
+from quorate.ops.cli.exits import CONDITION, DONE, INTERRUPTED, UsageError
+from quorate.ops.cli.output import Live, LiveWriter, Row, tell_position
+from quorate.ops.cli.tables import printable
+from quorate.ops.cli.values import parse_position, show
+from quorate.ops.commands.data.typed import Commands
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.registry import handle as handle_class
+from quorate.primitives.wire.position import Position
+
+PositionOption = Annotated[Position, read_by(parse_position, "POSITION")]
+
+_EVENT: Final = ("kind", "key", "value", "previous", "revision")
+_KIND_WIDTH: Final = 8
+
+
+async def until_ended(
+    common: Common, rows: AsyncGenerator[Row, None], take: Callable[[Row], Awaitable[None]], *,
+    count: int | None,
+) -> int:
+    """Calls ``take`` with each row until ``count`` rows, a signal, the time limit or the end of ``rows``.
+    Returns the exit code: the time limit is an error only if ``count`` rows were expected."""
+    ended: list[int] = []
+    left = math.inf if count is None else count
+    async with trio.open_nursery() as nursery:
+        scope = nursery.cancel_scope
+        if common.timeout is not None:
+            scope.deadline = trio.current_time() + common.timeout
+        await nursery.start(cancel_when_ended, scope, ended, signal.SIGINT)
+        async with aclosing(rows):
+            async for row in rows:
+                await take(row)
+                left -= 1
+                if left <= 0:
+                    break
+        scope.cancel()
+    if ended:
+        return INTERRUPTED if ended[0] == signal.SIGINT else 128 + ended[0]
+    return DONE if count is None or left <= 0 else CONDITION
+
+
+async def follow(
+    common: Common, live: Live, rows: AsyncGenerator[Row, None], *, count: int | None = None
+) -> int:
+    """Prints ``rows`` as they come; see :func:`until_ended`."""
+    with LiveWriter(common.write, live) as writer:
+        return await until_ended(common, rows, writer.write, count=count)
+
+
+_HELP: Final = """Print changes as they happen, until interrupted.
+
+At the end, standard error has the position from which --position continues.
+
+Parameters
+----------
+key
+    Only changes of this key.
+prefix
+    Only changes of keys with this prefix.
+path
+    Only changes of this node and the nodes below it.
+revision
+    Continue after this revision.
+position
+    Continue from the position at which another watch ended.
+initial
+    List the current contents first.
+previous
+    Also print the values that were replaced or removed.
+count
+    Stop after this many lines.
+"""
+
+
+def declare_watch(
+    commands: Commands[Any], *, keyed: bool = False, listed: bool = True, always_previous: bool = False,
+    has_paths: bool = False,
+) -> None:
+    """Adds the command ``watch`` to a type. ``keyed`` adds ``--key`` and ``--prefix``, ``listed`` adds
+    ``--initial``, ``has_paths`` adds ``--path``. ``always_previous`` prints the former values without
+    ``--previous``."""
+    opens: Any = handle_class(commands.type)
+    has_previous = "previous" in signature(opens.watch).parameters
+    has_revisions = "revision" in signature(opens.watch).parameters
+
+    async def watch(
+        handle: Any, /, *, key: KeyArgument | None = None, prefix: Prefix | None = None,
+        path: str = "/", revision: Revision | None = None, position: PositionOption | None = None,
+        initial: Flag = False, previous: Flag = False, count: Positive | None = None,
+        common: Common = DEFAULTS,
+    ) -> int:
+        if type(prefix) is int:
+            raise UsageError("--prefix does not work with integers; use --key")
+        chosen = {"key": key, "prefix": prefix} if keyed else {"path": path} if has_paths else {}
+        listing = {"initial": initial} if listed else {}
+        previous = previous or always_previous
+        former = {"previous": previous} if has_previous else {}
+        after = {"revision": revision} if has_revisions else {}
+        opened = handle.watch(position=position, **after, **former, **chosen, **listing)
+        return await _watch(opened, common, count, previous=previous)
+
+    missing = [name for name, has in (
+        ("key", keyed), ("prefix", keyed), ("path", has_paths), ("initial", listed),
+        ("previous", has_previous and not always_previous), ("revision", has_revisions),
+    ) if not has]
+    declared = signature(watch)
+    kept = [one for name, one in declared.parameters.items() if name not in missing]
+    watch.__signature__ = declared.replace(parameters=kept)  # type: ignore[attr-defined]
+    watch.__doc__ = _HELP
+    commands.follow(watch)
+
+
+async def _watch(opened: Watch, common: Common, count: int | None, *, previous: bool) -> int:
+    columns = _EVENT if previous else tuple(column for column in _EVENT if column != "previous")
+    async with opened as events:
+        try:
+            return await follow(common, Live(_line, columns), _told(events, previous), count=count)
+        finally:
+            tell_position(events.position)
+
+
+async def _told(events: Watch, previous: bool) -> AsyncGenerator[Row, None]:
+    async for event in events:
+        value: Any = event.value
+        if is_dataclass(value) and not isinstance(value, type):
+            value = asdict(value)
+        row = {"kind": event.kind, "key": event.key, "value": value}
+        if previous:
+            row["previous"] = event.previous
+        position = events.position
+        yield {**row, "revision": event.revision, "position": None if position is None else str(position)}
+
+
+def _line(row: Row) -> str:
+    parts = [f"{row['kind']:{_KIND_WIDTH}}"]
+    if row["key"] is not None:
+        parts.append(show(row["key"]))
+    if row["kind"] in ("put", "listed") or row["value"] is not None:
+        parts.append(show(row["value"]))
+    if row.get("previous") is not None:
+        parts.append(f"(was {show(row['previous'])})")
+    return printable("  ".join(parts).rstrip())

@@ -1,0 +1,128 @@
+"""``quorate namespace``: the namespaces that have primitives."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import trio
+
+from quorate.ops.cli.arguments import Flag, NamespaceName
+from quorate.ops.cli.common import DEFAULTS, SEE_STATUS, Common, following, reading
+from quorate.ops.cli.confirming import can_ask, confirm
+from quorate.ops.cli.exits import DONE, NOT_FOUND, UNAVAILABLE, UNKNOWN, Failure, UsageError, explain, notice
+from quorate.ops.cli.output import Answer, Column, first, write_result, write_rows
+from quorate.ops.cli.program import App
+from quorate.ops.cli.progress import Progress
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.wire.codec import check_namespace
+from quorate.router.client.client import Client
+from quorate.router.client.namespaces import Namespaces
+
+app: Final = App("namespace", help="Namespaces: list them, or delete one with all its primitives.")
+
+COUNTED_MAX: Final = 1000
+"""Primitives that `delete` counts for its question."""
+_COLUMNS: Final = (Column("namespace", lambda name: name or "(default)"), "primitives")
+
+
+@app.command
+async def ls(*, common: Common = DEFAULTS) -> int:
+    """List the namespaces that have primitives, with the number of these."""
+    async with reading(common) as client:
+        rows = [{"namespace": one.name, "primitives": one.primitives} async for one in client.namespaces()]
+    write_rows(common.write, _COLUMNS, rows)
+    return DONE
+
+
+@app.command
+async def delete(
+    namespace: NamespaceName | None = None, /, *, default: Flag = False, yes: Flag = False,
+    common: Common = DEFAULTS,
+) -> int:
+    """Delete all primitives of a namespace, and print how many.
+
+    Stop the programs that use it first, since a write creates a primitive again. Its quotas, and rights for
+    it, stay. Without --timeout the command runs as long as it makes progress. If it is interrupted, run it
+    again to delete the rest.
+
+    At a terminal it asks first. Exit code 3: the namespace has no primitives. 4: you answered no.
+
+    Parameters
+    ----------
+    namespace
+        The namespace. That of the cluster's URL does not count here.
+    default
+        Delete the primitives of the default namespace, which has no name.
+    yes
+        Do not ask for confirmation.
+    """
+    space = _chosen(namespace, default)
+    shown = f"the namespace {space!r}" if space else "the default namespace"
+    asks = not yes and can_ask()
+    async with reading(common) as client:
+        count = await _count(client, space, COUNTED_MAX + 1 if asks else 1)
+    if not count:
+        notice(f"{shown} has no primitives; `quorate namespace ls` lists those that have")
+        return await write_result(common.write, Answer({"namespace": space, "deleted": 0}, "0", NOT_FOUND))
+    if asks:
+        amount = f"more than {COUNTED_MAX:,} primitives" if count > COUNTED_MAX else _primitives(count)
+        confirm(f"Delete {shown} and everything in it ({amount})?")
+    async with following(common) as client:
+        deleted = await _delete(client, common, space)
+        with trio.move_on_after(common.limit_s):
+            if await _count(client, space, 1):
+                notice(f"{shown} has primitives again: stop the programs that use it, and delete it again")
+    return await write_result(common.write, Answer({"namespace": space, "deleted": deleted}, str(deleted)))
+
+
+def _chosen(namespace: str | None, default: bool) -> str:
+    """The namespace to delete. An empty name, as of an unset shell variable, is not the default one."""
+    if default:
+        if namespace:
+            raise UsageError(f"--default and the name {namespace!r} cannot be used together")
+        return ""
+    if not namespace:
+        raise UsageError("name a namespace; for the default one, which has no name, write --default")
+    try:
+        return check_namespace(namespace)
+    except (TypeError, ValueError, QuorateError) as error:
+        raise UsageError(str(error)) from None
+
+
+def _primitives(count: int) -> str:
+    return f"{count:,} primitive{'' if count == 1 else 's'}"
+
+
+async def _count(client: Client, namespace: str, limit: int) -> int:
+    return len([one async for one in first(client.primitives(namespace=namespace), limit)])
+
+
+async def _delete(client: Client, common: Common, namespace: str) -> int:
+    """Deletes the primitives, and returns how many. If it ends early, it says how far it came."""
+    deleted = 0
+    scope = trio.move_on_after(common.limit_s)
+
+    def advance(count: int) -> None:
+        nonlocal deleted
+        if count > deleted:
+            progress.advance()
+        deleted = count
+        if common.timeout is None:
+            scope.deadline = trio.current_time() + common.limit_s
+
+    def unfinished() -> str:
+        return f"at least {_primitives(deleted)} deleted; the same command deletes the rest"
+
+    try:
+        with Progress("primitives deleted", guesses=False) as progress, scope:
+            return await Namespaces(client.driver).delete(namespace, advance)
+    except QuorateError as error:
+        code, text = explain(error)
+        code = UNKNOWN if code == UNAVAILABLE else code  # That code would promise that nothing has changed.
+        raise Failure(f"{text}; {unfinished()}" if deleted else text, code) from None
+    except (KeyboardInterrupt, trio.Cancelled):
+        notice(unfinished())
+        raise
+    if common.timeout is None:
+        raise Failure(f"no answer within {common.limit_s:g} s; {unfinished()}; {SEE_STATUS}", UNKNOWN)
+    raise Failure(f"not done within {common.limit_s:g} s; {unfinished()}", UNKNOWN)

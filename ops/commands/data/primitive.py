@@ -1,0 +1,147 @@
+"""``quorate primitive``: primitives of all types."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Annotated, Any, Final
+
+from quorate.ops.cli.arguments import FILLED, Flag, Positive, PrimitiveName
+from quorate.ops.cli.common import NAMING, Naming, administer, changing, reading
+from quorate.ops.cli.confirming import confirm
+from quorate.ops.cli.exits import DONE, NOT_FOUND
+from quorate.ops.cli.output import Answer, Column, first, met, write_result, write_rows, write_stream
+from quorate.ops.cli.program import App, Parameter
+from quorate.ops.commands.data.typed import usage_errors
+from quorate.primitives.wire.together import SEPARATOR, shown_name
+from quorate.router.client.catalog import Listing
+from quorate.shards.monitoring.dashboard.session_ids import SessionIds
+from quorate.shards.monitoring.observer import claims_to, clients_of
+
+app: Final = App("primitive", help="Primitives of all types: list, inspect, delete, see who holds them.")
+
+TypeName = Annotated[str | None, FILLED, Parameter(metavar="TYPE")]
+_HOLDERS: Final = (
+    "state", "session", Column("name", title="client"), Column("host"), Column("user"), Column("what"),
+    Column("key"),
+)
+_COLUMNS: Final = (
+    Column("name", lambda name: name if SEPARATOR not in name else shown_name(name)), "type",
+    Column("partitions", lambda count: "pinned" if not count else str(count)),
+)
+
+
+@app.command
+async def ls(
+    prefix: Annotated[PrimitiveName, FILLED] = "", /, *, type: TypeName = None, limit: Positive | None = None,
+    common: Naming = NAMING,
+) -> int:
+    """List primitives by name, with their types and partitions.
+
+    The name of one that lies together with others is shown with their key. --together lists only these.
+
+    Parameters
+    ----------
+    prefix
+        Only names with this prefix.
+    type
+        Only primitives of this type: map, counter, lock, …
+    limit
+        Print at most this many.
+    """
+    async with reading(common) as client:
+        with usage_errors():
+            found = first(client.primitives(prefix, type, together=common.together), limit)
+            await write_stream(common.write, _COLUMNS, (_row(one) async for one in found))
+    return DONE
+
+
+@app.command
+async def info(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
+    """Print a primitive's type, size, partitions and groups.
+
+    Exit code 3: the name does not exist.
+
+    Parameters
+    ----------
+    name
+        The primitive's name.
+    """
+    name = common.full_name(name)
+    async with reading(common) as client:
+        description = await client.admin("primitive-info", name)
+        if description is None:
+            return NOT_FOUND
+        handle: Any = client.open(description["type"], name)
+        size = await handle.size() if hasattr(handle, "size") else None
+    record = {
+        "name": description["name"], "type": description["type"], "created": description["created"],
+        "partitions": 0 if description["pinned"] else len(description["partitions"]),
+        "groups": sorted({one["group"] for one in description["partitions"]}),
+        "deleting": description["deleting"],
+    }
+    if size is not None:
+        record["size"] = size
+    return await write_result(common.write, Answer(record, parts=True))
+
+
+@app.command
+async def holders(name: PrimitiveName, /, *, common: Naming = NAMING) -> int:
+    """Print which clients hold a lock, a permit or an election, and which wait for it, in their order.
+
+    For a map, these are the locks of its keys. If a client hangs, `quorate session end SESSION` ends its
+    session. Exit code 3: the name does not exist.
+
+    Parameters
+    ----------
+    name
+        The primitive's name.
+    """
+    name = common.full_name(name)
+    ids = SessionIds()
+    async with reading(common) as client:
+        description = await administer(client, "primitive-info", name)
+        if description is None:
+            return NOT_FOUND
+        ask = partial(administer, client)
+        claims = await claims_to(ask, ids, description, len(description["partitions"]))
+        clients = await clients_of(client, ids, {claim["session"] for claim in claims})
+    nobody = {"name": None, "host": None, "user": None}
+    write_rows(common.write, _HOLDERS, [
+        {
+            "state": "waits" if claim["waits"] else "holds", "session": claim["session"],
+            "what": claim["what"] or None, "key": claim["key"] or None,
+            **{part: text or None for part, text in clients.get(claim["session"], nobody).items()},
+        } for claim in claims
+    ])
+    return DONE
+
+
+@app.command
+async def delete(name: PrimitiveName, /, *, yes: Flag = False, common: Naming = NAMING) -> int:
+    """Delete a primitive and everything in it.
+
+    At a terminal it asks first. Exit code 3: the name does not exist. 4: you answered no.
+
+    Parameters
+    ----------
+    name
+        The primitive's name.
+    yes
+        Do not ask for confirmation.
+    """
+    name = common.full_name(name)
+    if not yes:
+        async with reading(common) as client:
+            description = await client.admin("primitive-info", name)
+        if description is None:
+            return NOT_FOUND
+        confirm(f"Delete the {description['type']} {shown_name(name)} and everything in it?")
+    async with changing(common) as client:
+        description = await client.admin("primitive-info", name)
+        done = description is not None and await client.open(description["type"], name).delete()
+    return await write_result(common.write, met({"name": name}, done, as_="deleted", otherwise=NOT_FOUND))
+
+
+def _row(one: Listing) -> dict[str, Any]:
+    row = {"name": one.name, "type": one.type, "partitions": one.partitions}
+    return row if one.together is None else {**row, "together": one.together, "own_name": one.own_name}

@@ -1,0 +1,142 @@
+"""``quorate transact``: commands of several primitives, all of them or none."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from importlib import import_module
+from typing import Annotated, Any, Final, NamedTuple
+
+from quorate.ops.cli.common import NAMING, Naming, changing
+from quorate.ops.cli.exits import CONDITION, DONE, FAILED, Failure, UsageError, one_line
+from quorate.ops.cli.output import Answer, Column, Row, write_rows
+from quorate.ops.cli.program import App, Command, Parameter
+from quorate.ops.cli.sources import read_lines
+from quorate.ops.cli.step_words import split_step
+from quorate.ops.commands.data.typed import Outcome, Parsed, TypedCommand, usage_errors
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.handles.handle import Handle
+from quorate.primitives.handles.steps import NotApplied, Step
+from quorate.primitives.registry import TYPES
+
+_SHOWN_MAX: Final = 200
+"""Characters of a step that a message shows."""
+
+
+class _Typed(NamedTuple):
+    """A step as it was typed."""
+
+    text: str
+    place: str = ""
+    """Its file and line; empty for an argument."""
+
+    def shown(self, quote: Callable[[str], str]) -> str:
+        """The step in a message."""
+        text = quote(self.text if len(self.text) <= _SHOWN_MAX else f"{self.text[:_SHOWN_MAX]}…")
+        return f"{text} ({self.place})" if self.place else text
+
+
+async def transact(
+    first: Annotated[str, Parameter(metavar="STEP")], /, *more: Annotated[str, Parameter(metavar="STEP")],
+    common: Naming = NAMING,
+) -> int:
+    """Change several primitives at once: all steps take effect, or none.
+
+    Example: quorate transact --together 'shop 17' 'counter add stock -1' 'log append audit sold'
+
+    A step is a command of a type that does not wait, as one argument, without `quorate`. @FILE reads steps
+    from a file, one in each line, and - reads them from standard input. All primitives lie together under the
+    key of --together, or all steps use one primitive without partitions. The command prints a row for each
+    step. Exit code 4: a step did not meet its condition, and none took effect.
+
+    Parameters
+    ----------
+    first
+        The first step, @FILE or -. Quotes inside work as in a shell, but JSON objects and lists need none.
+    more
+        Further steps.
+    """
+    typed = [one for argument in (first, *more) for one in _steps_of(argument)]
+    parsed = [(one, _parse(one, common)) for one in typed]
+    async with changing(common) as client:
+        with usage_errors():
+            steps = [_step(one, command, command.open_handle(client)) for one, command in parsed]
+            try:
+                outcomes = await client.transact(*steps)
+            except NotApplied as error:
+                raise Failure(str(error), CONDITION if error.__cause__ is None else FAILED) from None
+    rows = [_row(one.text, outcome) for one, outcome in zip(typed, outcomes, strict=True)]
+    write_rows(common.write, ("step", Column("prints", title="result")), rows)
+    return DONE
+
+
+def _steps_of(argument: str) -> list[_Typed]:
+    """The argument itself, or the lines of its file without blank ones and comments. Raises UsageError."""
+    if argument != "-" and not argument.startswith("@"):
+        return [_Typed(argument)]
+    name, lines = read_lines(argument, "steps")
+    steps = [
+        _Typed(line.strip(" \t"), f"{name}, line {number}") for number, line in enumerate(lines, 1)
+        if line.strip() and not line.lstrip().startswith("#")
+    ]
+    if not steps:
+        raise UsageError(f"{name} has no steps; write one in each line, such as: counter add stock -1")
+    return steps
+
+
+def _parse(step: _Typed, common: Naming) -> Parsed:
+    """Reads a step. Raises UsageError, which names it."""
+    try:
+        words = split_step(step.text)
+        if len(words) < 2:
+            form = "in one line, without quotes around it" if step.place else "as one argument"
+            raise UsageError(f"write each step {form}, such as 'counter add stock -1'")
+        command = Command(_function(words[0], words[1]), " ".join(words[:2]))
+        typed: TypedCommand | None = getattr(command.function, "typed", None)
+        if typed is None or not typed.returns_at_once:
+            raise UsageError("it waits or runs a program, and a transaction takes effect at one moment")
+        (name, *given), named = command.bind(words[2:])
+        if named["common"] != NAMING or named.get("show_position"):
+            raise UsageError("global options belong to `quorate transact`, not to a step")
+        return typed.parse(name, tuple(given), {**named, "common": common})
+    except (UsageError, ValueError, TooLarge) as error:
+        raise UsageError(f"the step {step.shown(repr)}: {error}") from None
+
+
+def _function(group: str, verb: str) -> Any:
+    groups = [found.commands for found in TYPES]
+    if group not in groups:
+        raise UsageError(f"it begins with a type: {', '.join(groups)}")
+    app: App = import_module(f"{__package__}.types.{group.replace('-', '_')}").app
+    if verb not in app:
+        raise UsageError(f"`{group}` has the commands {', '.join(app)}")
+    return app.open(verb)
+
+
+class _TypedStep(Step[Outcome]):
+    """A step that messages call as it was typed."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return str(self.arguments[0])
+
+
+def _step(typed: _Typed, parsed: Parsed, handle: Handle) -> Step[Outcome]:
+    shown = typed.shown("`{}`".format)
+
+    async def run(_: str) -> Outcome:
+        outcome = await parsed.call(handle)
+        if outcome is not None and not isinstance(outcome, Answer | int):
+            raise ValueError(f"{shown} cannot be a step of a transaction: a listing is read page by page")
+        return outcome
+
+    return _TypedStep(handle, run, (shown,), {})
+
+
+def _row(text: str, outcome: Outcome | Exception) -> Row:
+    """What a step prints, and in JSON its whole answer."""
+    if isinstance(outcome, Exception):
+        return {"step": text, "prints": None, "error": one_line(outcome)}
+    if isinstance(outcome, Answer):
+        return {"step": text, "prints": outcome.plain, "answer": outcome.record}
+    return {"step": text, "prints": None, "answer": None}

@@ -1,0 +1,379 @@
+"""The commands of a type of primitive: each is declared as a function that takes the type's handle.
+
+    commands = Commands(Counter)
+
+    @commands.change
+    async def add(counter: Counter, number: Whole = 1, /) -> Answer:
+        \"\"\"Add a number to a counter, and print the sum.\"\"\"
+        return shown(counter, await counter.add(number))
+
+This declares ``quorate counter add NAME [NUMBER]`` with the options that all commands have. The command
+checks its name, keys and values, connects, opens the handle, calls the function within the time limit, and
+prints the result. None means "not found": nothing is printed, and the exit code is 3.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager
+from dataclasses import dataclass, replace
+from inspect import Parameter as Declared
+from inspect import Signature, cleandoc, signature
+from typing import (
+    Annotated,
+    Any,
+    Concatenate,
+    Final,
+    Generic,
+    NamedTuple,
+    ParamSpec,
+    TypeVar,
+    get_args,
+    get_type_hints,
+)
+
+from quorate.ops.cli.arguments import Flag, KeyKind, Meaning, Positive, ReadOption, ValueKind
+from quorate.ops.cli.common import NAMING, Common, Naming, changing, following, reading, waiting
+from quorate.ops.cli.exits import BROKEN_PIPE, FAILED, NOT_FOUND, Failure, UsageError, leaf, one_line
+from quorate.ops.cli.output import Answer, Format, Result, tell_position, write_one, write_result
+from quorate.ops.cli.program import App, Lazily, Parameter
+from quorate.ops.cli.sources import is_input
+from quorate.ops.cli.values import READ_LEVELS, parse_element, parse_key, parse_value, to_json
+from quorate.primitives.handles.handle import LINEARIZABLE, Handle
+from quorate.primitives.registry import TYPES
+from quorate.primitives.wire.position import Position
+from quorate.router.client.client import Client
+
+H = TypeVar("H", bound=Handle)
+P = ParamSpec("P")
+Outcome = Result | int | None
+"""What a command prints, or an exit code, or None for "not found"."""
+Body = Callable[Concatenate[H, P], Awaitable[Outcome]]
+Reach = Callable[[Common], AbstractAsyncContextManager[Client]]
+
+_POSITIONAL: Final = (Declared.POSITIONAL_ONLY, Declared.POSITIONAL_OR_KEYWORD, Declared.VAR_POSITIONAL)
+
+
+@dataclass(frozen=True, slots=True)
+class Option:
+    """An option that a command has without declaring it, because of its kind or its arguments."""
+
+    name: str
+    type: Any
+    default: Any
+    help: str
+
+
+_TEXT: Final = Option(
+    "text", Flag, False, "Take values literally as text: no JSON, no @FILE, no - for standard input."
+)
+_VALUE_AS: Final = Option(
+    "value_as", ValueKind, "json", "Type of the values; json takes what is not JSON as text."
+)
+_KEY_AS: Final = Option(
+    "key_as", KeyKind, "text", "Type of the keys: text, a 64-bit integer, or bytes in hexadecimal."
+)
+_READ: Final = Option(
+    "read", ReadOption, LINEARIZABLE, f"Consistency of the answer: {READ_LEVELS}. Default: linearizable."
+)
+_SHOW_POSITION: Final = Option(
+    "show_position", Flag, False,
+    "Also print the position after this command, for --read causal:POSITION and watch --position.",
+)
+_MEANT: Final = (
+    (_TEXT, (Meaning.VALUE, Meaning.ELEMENT)), (_VALUE_AS, (Meaning.VALUE,)),
+    (_KEY_AS, (Meaning.KEY, Meaning.ELEMENT)),
+)
+"""Options that a command has if one of its arguments has one of these meanings."""
+_COMMON: Final = Option("common", Naming, NAMING, "")
+
+
+SPREAD: Final = (
+    Option("partitions", Positive | None, None,
+           "Number of partitions, 16 by default, if this command creates it; an existing one must match."),
+    Option("pinned", Flag, False,
+           "Use a single partition if this command creates it; an existing one must match."),
+)
+"""Options for creating a primitive that can be partitioned."""
+
+
+class Commands(Generic[H]):
+    """The commands of one type of primitive, declared with its decorators; ``app`` is the group.
+
+    ``noun`` names the type in help texts. ``opening`` are options for creating a primitive, such as a queue's
+    capacity; they are passed to the handle's opener.
+    """
+
+    def __init__(
+        self, handle: type[H], *, noun: str | None = None, opening: tuple[Option, ...] = ()
+    ) -> None:
+        self.type: Final = handle.NAME
+        self.noun: Final = noun or handle.NAME.replace("_", " ")
+        found = next((found for found in TYPES if found.name == handle.NAME), None)
+        group = handle.NAME.replace("_", "-") if found is None else found.commands
+        self.app: Final = App(group, help="" if found is None else found.summary)
+        self.opening: Final = opening
+
+    def query(self, body: Body[H, P]) -> Body[H, P]:
+        """Declares a command that only reads."""
+        return self._add(body, reading, (_READ, _SHOW_POSITION), f"The {self.noun}'s name.")
+
+    def change(self, body: Body[H, P]) -> Body[H, P]:
+        """Declares a command that writes."""
+        text = f"The {self.noun}'s name; it is created if it does not exist."
+        return self._add(body, changing, (_SHOW_POSITION,), text)
+
+    def create(self, body: Body[H, P]) -> Body[H, P]:
+        """Declares a command that writes, with the options for creating the primitive."""
+        text = f"The {self.noun}'s name; it is created if it does not exist."
+        return self._add(body, changing, (*self.opening, _SHOW_POSITION), text)
+
+    def wait(self, body: Body[H, P]) -> Body[H, P]:
+        """Declares a command that waits. Only ``--timeout`` limits it; at the limit it is cancelled and
+        withdraws its request."""
+        return self._add(body, waiting, (), f"The {self.noun}'s name.")
+
+    def create_and_wait(self, body: Body[H, P]) -> Body[H, P]:
+        """Like :meth:`wait`, with the options for creating the primitive."""
+        text = f"The {self.noun}'s name; it is created if it does not exist."
+        return self._add(body, waiting, self.opening, text)
+
+    def follow(self, body: Body[H, P]) -> Body[H, P]:
+        """Declares a command that runs until interrupted and prints by itself. It gets the common options if
+        it declares ``common``."""
+        return self._add(body, following, (), f"The {self.noun}'s name.")
+
+    def _add(
+        self, body: Body[H, P], reach: Reach, more: tuple[Option, ...], text: str
+    ) -> Body[H, P]:
+        def make() -> Callable[..., Awaitable[int]]:
+            return TypedCommand(self, body, reach, more).function(text)
+
+        self.app.command(Lazily(make, body.__name__, body.__doc__))
+        return body
+
+
+def _write_change(format: Format, answer: Answer) -> int:
+    """Prints the answer of a command that has changed something, and perhaps taken it out of the cluster. If
+    it cannot be printed, the error has it."""
+    try:
+        write_one(format, answer)
+        sys.stdout.flush()
+    except OSError as error:
+        text = f"{one_line(error)}; the command has taken effect, with the answer {to_json(answer.record)}"
+        raise Failure(text, BROKEN_PIPE if isinstance(error, BrokenPipeError) else FAILED) from None
+    return answer.code
+
+
+class Parsed(NamedTuple):
+    """A command of a type with its arguments."""
+
+    open_handle: Callable[[Client], Handle]
+    call: Callable[[Handle], Awaitable[Outcome]]
+    options: dict[str, Any]
+    """Those that the command has without declaring them."""
+
+
+class TypedCommand:
+    """The command made from ``body``: it takes a name in place of the handle, and has the options of its kind
+    after the declared ones."""
+
+    def __init__(
+        self, commands: Commands[Any], body: Callable[..., Awaitable[Outcome]], reach: Reach,
+        more: tuple[Option, ...],
+    ) -> None:
+        hints = get_type_hints(body, include_extras=True)
+        parameters = list(signature(body).parameters.values())[1:]
+        self._type: Final = commands.type
+        self._opening: Final = [option.name for option in more if option in commands.opening]
+        self._body: Final = body
+        self._reach: Final = reach
+        self._declared: Final = [one for one in parameters if one.name != "common"]
+        self._wants_common: Final = len(self._declared) < len(parameters)
+        self._meanings: Final = {one.name: meaning_of(hints[one.name]) for one in self._declared}
+        self.shown: Final = [
+            _as_typed(one, hints[one.name], self._meanings[one.name], before)
+            for before, one in zip([None, *self._declared], self._declared, strict=False)
+        ]
+        self._bare: Final = Signature(self.shown)
+        kinds = self._meanings.values()
+        values = [option for option, meanings in _MEANT if any(one in kinds for one in meanings)]
+        self.options: Final = [*values, *more, _COMMON]
+
+    def parse(self, name: str, given: tuple[Any, ...], named: dict[str, Any]) -> Parsed:
+        """Makes values of the typed arguments. Raises UsageError."""
+        extra = {option.name: named.pop(option.name, option.default) for option in self.options}
+        common: Naming = extra["common"]
+        name = common.full_name(name)
+        bound = self._bare.bind(*given, **named)
+        bound.apply_defaults()
+        self._check_input(bound.arguments, extra)
+        for one in self._declared:
+            given_text = bound.arguments[one.name]
+            bound.arguments[one.name] = _meant(one, self._meanings[one.name], given_text, extra)
+        named = {**bound.kwargs, "common": common} if self._wants_common else bound.kwargs
+        opened = {option: extra[option] for option in self._opening if extra[option] is not None}
+        read = extra.get("read", LINEARIZABLE)
+        return Parsed(
+            lambda client: client.open(self._type, name, read=read, **opened),
+            lambda handle: self._body(handle, *bound.args, **named), extra,
+        )
+
+    @property
+    def returns_at_once(self) -> bool:
+        """Whether it neither waits for other clients nor runs until it is interrupted."""
+        return self._reach is reading or self._reach is changing
+
+    async def run(self, name: str, given: tuple[Any, ...], named: dict[str, Any]) -> int:
+        """Runs the command with its typed arguments. Returns the exit code."""
+        open_handle, call, extra = self.parse(name, given, named)
+        common: Common = extra["common"]
+        async with self._reach(common) as client:
+            with usage_errors():
+                handle = open_handle(client)
+                outcome = await call(handle)
+                if extra.get("show_position"):
+                    outcome = _with_position(common, outcome, await handle.position())
+                if outcome is None or isinstance(outcome, int):
+                    return NOT_FOUND if outcome is None else outcome
+                if self._reach is not reading and isinstance(outcome, Answer):
+                    return _write_change(common.write, outcome)
+                return await write_result(common.write, outcome)
+
+    def _check_input(self, given: dict[str, Any], extra: dict[str, Any]) -> None:
+        """Raises UsageError if two values would be read from standard input."""
+        texts: list[Any] = []
+        for name, meaning in self._meanings.items():
+            if meaning in (Meaning.VALUE, Meaning.ELEMENT):
+                texts += given[name] if isinstance(given[name], tuple) else [given[name]]
+        if not extra.get("text") and sum(is_input(text) for text in texts) > 1:
+            raise UsageError("only one value can be read from standard input")
+
+    def function(self, text: str) -> Callable[..., Awaitable[int]]:
+        """The command's function, with a signature and a docstring; ``text`` is the help for the name."""
+
+        async def run(name: str, /, *given: Any, **named: Any) -> int:
+            return await self.run(name, given, named)
+
+        added = [
+            Declared(option.name, Declared.KEYWORD_ONLY, default=option.default, annotation=option.type)
+            for option in self.options
+        ]
+        parameters = [Declared("name", Declared.POSITIONAL_ONLY, annotation=str), *self.shown, *added]
+        helps = [("name", text), *((option.name, option.help) for option in self.options)]
+        run.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
+        run.__annotations__ = {one.name: one.annotation for one in parameters}
+        run.__doc__ = _documented(self._body.__doc__ or "", helps)
+        run.__name__ = self._body.__name__
+        run.typed = self  # type: ignore[attr-defined]  # For `quorate transact`.
+        return run
+
+
+def _with_position(common: Common, outcome: Outcome, position: Position | None) -> Outcome:
+    """Adds the position to a JSON record; otherwise prints it to standard error."""
+    if isinstance(outcome, Answer) and common.write in ("json", "jsonl"):
+        text = None if position is None else str(position)
+        return replace(outcome, record={**outcome.record, "position": text})
+    tell_position(position)
+    return outcome
+
+
+@contextmanager
+def usage_errors() -> Iterator[None]:
+    """Reports a handle's IndexError, ValueError and TypeError as mistakes in the command line, also those
+    that come in a group, out of a nursery."""
+    try:
+        yield
+    except (IndexError, ValueError, TypeError, ExceptionGroup) as error:
+        found = leaf(error)
+        if isinstance(found, IndexError):
+            raise Failure(one_line(found), NOT_FOUND) from error
+        if isinstance(found, ValueError | TypeError):
+            raise UsageError(one_line(found)) from error
+        raise
+
+
+def meaning_of(hint: Any) -> Meaning | None:
+    """The :class:`Meaning` in an annotation, if it has one."""
+    for part in get_args(hint):
+        if isinstance(part, Meaning):
+            return part
+        if (found := meaning_of(part)) is not None:
+            return found
+    return None
+
+
+def _marks(hint: Any) -> list[Parameter]:
+    """The parameters in an annotation, the innermost first."""
+    return [
+        mark for part in get_args(hint) for mark in ([part] if isinstance(part, Parameter) else _marks(part))
+    ]
+
+
+def _as_typed(one: Declared, hint: Any, meaning: Meaning | None, before: Declared | None) -> Declared:
+    """The parameter for the typed text of a key or value. Help names ``*more`` like the one before it."""
+    if meaning is None:
+        return one.replace(annotation=hint)
+    optional = one.default is not Declared.empty
+    called = before if one.kind is Declared.VAR_POSITIONAL and before is not None else one
+    shown = called.name.upper() if one.kind in _POSITIONAL else "KEY" if meaning is Meaning.KEY else "VALUE"
+    marks = [Parameter(metavar=shown, read=_as_it_is)]
+    marks += _marks(hint)
+    typed: Any = str | None if optional else str
+    for mark in marks:
+        typed = Annotated[typed, mark]
+    return one.replace(annotation=typed, default=None if optional else Declared.empty)
+
+
+def _as_it_is(text: str) -> str:
+    """The token itself: its type tells ``parse_value`` whether it came after ``--``."""
+    return text
+
+
+def _meant(one: Declared, meaning: Meaning | None, given: Any, extra: dict[str, Any]) -> Any:
+    """The argument for the command's function, parsed from the typed text."""
+    if meaning is None:
+        return given
+    if one.kind is Declared.VAR_POSITIONAL:
+        return tuple(_parsed(meaning, text, extra) for text in given)
+    return one.default if given is None else _parsed(meaning, given, extra)
+
+
+def _parsed(meaning: Meaning, text: str, extra: dict[str, Any]) -> Any:
+    if meaning is Meaning.KEY:
+        return parse_key(text, extra["key_as"])
+    if meaning is Meaning.ELEMENT:
+        return parse_element(text, extra["key_as"], as_text=extra["text"])
+    return parse_value(text, as_text=extra["text"], value_as=extra["value_as"])
+
+
+def _documented(doc: str, helps: list[tuple[str, str]]) -> str:
+    """``doc`` with the added arguments in its section of parameters."""
+    text = cleandoc(doc)
+    if "\nParameters\n" not in text:
+        text += "\n\nParameters\n----------"
+    return text + "".join(f"\n{name}\n    {help}" for name, help in helps if help)
+
+
+def declare_size(commands: Commands[Any], things: str) -> None:
+    """Adds the command ``size`` to a type that holds many ``things``, such as "entries"."""
+
+    async def size(handle: Any) -> Answer:
+        count = await handle.size()
+        return Answer({"name": handle.name, "size": count}, str(count))
+
+    size.__doc__ = f"Print the number of {things}."
+    commands.query(size)
+
+
+def declare_contents(commands: Commands[Any], things: str) -> None:
+    """Like :func:`declare_size`, and adds the command ``clear``."""
+
+    async def clear(handle: Any) -> Answer:
+        await handle.clear()
+        return Answer({"name": handle.name, "cleared": True})
+
+    clear.__doc__ = f"Remove all {things}."
+    declare_size(commands, things)
+    commands.change(clear)

@@ -1,0 +1,107 @@
+"""``quorate barrier``: parties that wait for each other, and run commands in rounds."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import CommandLine, Positive, Seconds
+from quorate.ops.cli.common import NAMING, Naming
+from quorate.ops.cli.exits import CONDITION, Failure, UsageError, one_line
+from quorate.ops.cli.output import Answer
+from quorate.ops.commands.data.typed import Commands, Option, usage_errors
+from quorate.ops.jobs.child import GRACE_S
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
+from quorate.primitives.types.barrier.handle import Barrier, BrokenBarrier, Round
+from quorate.router.client.client import Client
+
+_PARTIES: Final = Option(
+    "parties", Positive | None, None,
+    "Number of parties, 2 by default, if this command creates the barrier; it must match an existing one.",
+)
+
+commands: Final = Commands(Barrier, opening=(_PARTIES,))
+app: Final = commands.app
+
+
+@app.command
+def run(
+    name: str, /, *command: CommandLine, parties: Positive | None = None,
+    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
+) -> int:
+    """Wait for all parties, run COMMAND, and wait until the commands of all parties have ended.
+
+    Example: quorate barrier run step-1 --parties 3 -- ./migrate
+
+    COMMAND has QUORATE_FENCING_TOKEN, QUORATE_NAME and QUORATE_SESSION in its environment, and receives the
+    signals that are sent to quorate. If this party's session is lost while COMMAND runs, COMMAND gets TERM,
+    and KILL after the grace period.
+
+    The wait has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4 if the time
+    limit passed before it began, or 8 if the session was lost.
+
+    Parameters
+    ----------
+    name
+        The barrier's name; it is created if it does not exist.
+    command
+        The command to run, after --.
+    parties
+        Number of parties, 2 by default, if this command creates the barrier; an existing one must have as
+        many.
+    session_timeout
+        If this computer fails, the others go on after this long.
+    grace
+        Time from TERM to KILL if the session is lost.
+    """
+    name = common.full_name(name)
+    if not command:
+        raise UsageError("COMMAND is missing; usage: quorate barrier run NAME -- COMMAND ...")
+
+    async def ask(client: Client) -> Round:
+        with usage_errors():
+            return await client.barrier(name, parties=parties).enter()
+
+    return run_holding(
+        "round at", name, command, holding(ask), common, session_timeout=session_timeout, grace=grace
+    )
+
+
+@commands.create_and_wait
+async def wait(barrier: Barrier) -> Answer:
+    """Wait until all parties wait, and print the arrival number, from 0.
+
+    The wait has no time limit unless --timeout sets one. Exit code 4: the time limit passed, or the barrier
+    is broken.
+    """
+    try:
+        number = await barrier.wait()
+    except BrokenBarrier as broken:
+        raise Failure(one_line(broken), CONDITION) from None
+    return Answer({"name": barrier.name, "number": number}, str(number))
+
+
+@commands.query
+async def show(barrier: Barrier) -> Answer | None:
+    """Print the number of parties and of those that wait, and whether the barrier is broken.
+
+    Exit code 3: the barrier does not exist.
+    """
+    parties = await barrier.parties()
+    if parties is None:
+        return None
+    record = {"parties": parties, "waiting": await barrier.waiting(), "broken": await barrier.broken()}
+    return Answer({"name": barrier.name, **record}, parts=True)
+
+
+@commands.create
+async def abort(barrier: Barrier) -> Answer:
+    """Break the barrier: waiting commands fail, and so do later ones until it is reset."""
+    await barrier.abort()
+    return Answer({"name": barrier.name, "broken": True})
+
+
+@commands.create
+async def reset(barrier: Barrier) -> Answer:
+    """Repair the barrier. Waiting commands fail."""
+    await barrier.reset()
+    return Answer({"name": barrier.name, "broken": False})

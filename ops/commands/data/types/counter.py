@@ -1,0 +1,48 @@
+"""``quorate counter``: a replicated 64-bit number."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import Whole
+from quorate.ops.cli.output import Answer
+from quorate.ops.commands.data.typed import Commands
+from quorate.primitives.types.counter.handle import Counter
+
+commands: Final = Commands(Counter)
+app: Final = commands.app
+
+
+@commands.query
+async def get(counter: Counter) -> Answer:
+    """Print a counter; one that does not exist is 0."""
+    return _shown(counter, await counter.get())
+
+
+@commands.change
+async def add(counter: Counter, number: Whole = 1, /) -> Answer:
+    """Add a number to a counter, and print the sum.
+
+    Parameters
+    ----------
+    number
+        The number to add, 1 by default; it may be negative.
+    """
+    return _shown(counter, await counter.add(number))
+
+
+@commands.change
+async def set_(counter: Counter, number: Whole, /) -> Answer:
+    """Set a counter, and print it.
+
+    Parameters
+    ----------
+    number
+        The new number.
+    """
+    await counter.set(number)
+    return _shown(counter, number)
+
+
+def _shown(counter: Counter, value: int) -> Answer:
+    return Answer({"name": counter.name, "value": value}, str(value))

@@ -1,0 +1,125 @@
+"""``quorate counter-map``: a number for each key."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import Flag, KeyArgument, Positive, Whole
+from quorate.ops.cli.exits import DONE, NOT_FOUND
+from quorate.ops.cli.output import Answer, Rows
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.primitives.types.counter_map.handle import CounterMap
+
+commands: Final = Commands(CounterMap, opening=SPREAD)
+app: Final = commands.app
+
+
+@commands.query
+async def get(numbers: CounterMap, key: KeyArgument, /) -> Answer:
+    """Print the number of a key; one without an entry is 0.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    return _shown(key, await numbers.get(key))
+
+
+@commands.create
+async def add(numbers: CounterMap, key: KeyArgument, number: Whole = 1, /) -> Answer:
+    """Add to the number of a key, and print the sum.
+
+    Parameters
+    ----------
+    key
+        The key.
+    number
+        The number to add, 1 by default; it may be negative.
+    """
+    return _shown(key, await numbers.add(key, number))
+
+
+@commands.create
+async def set_(numbers: CounterMap, key: KeyArgument, number: Whole, /) -> Answer:
+    """Set the number of a key, and print it.
+
+    Parameters
+    ----------
+    key
+        The key.
+    number
+        The new number.
+    """
+    await numbers.set(key, number)
+    return _shown(key, number)
+
+
+@commands.change
+async def discard(numbers: CounterMap, key: KeyArgument, number: Positive = 1, /) -> Answer:
+    """Subtract from the number of a key, but not below 0, and print how much was subtracted.
+
+    The entry is removed when its number becomes 0. Exit code 3: the number was not above 0.
+
+    Parameters
+    ----------
+    key
+        The key.
+    number
+        The most to subtract, 1 by default.
+    """
+    taken = await numbers.discard(key, number)
+    return Answer({"key": key, "discarded": taken}, str(taken), DONE if taken else NOT_FOUND)
+
+
+@commands.change
+async def remove(numbers: CounterMap, key: KeyArgument, /) -> Answer | None:
+    """Remove a key, and print its number.
+
+    Exit code 3: the key does not exist.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    number = await numbers.remove(key)
+    return None if number is None else _shown(key, number)
+
+
+@commands.change
+async def remove_zeros(numbers: CounterMap, /) -> Answer:
+    """Remove all keys whose number is 0, and print how many."""
+    count = await numbers.remove_zeros()
+    return Answer({"name": numbers.name, "removed": count}, str(count))
+
+
+@commands.query
+async def items(numbers: CounterMap, /, *, limit: Positive | None = None, ascending: Flag = False) -> Rows:
+    """List the entries, the highest number first.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many.
+    ascending
+        The lowest number first.
+    """
+    found = (numbers.least_common if ascending else numbers.most_common)(limit)
+    return Rows(("key", "number"), ({"key": key, "number": number} async for key, number in found))
+
+
+@commands.query
+async def total(numbers: CounterMap, /) -> Answer:
+    """Print the sum of all numbers."""
+    found = await numbers.total()
+    return Answer({"name": numbers.name, "total": found}, str(found))
+
+
+declare_contents(commands, "entries")
+declare_watch(commands, keyed=True)
+
+
+def _shown(key: object, number: int) -> Answer:
+    return Answer({"key": key, "number": number}, str(number))

@@ -1,0 +1,121 @@
+"""``quorate election``: run a command while being the leader, and show the leader."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from typing import Final
+
+from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
+from quorate.ops.cli.common import DEFAULTS, NAMING, Common, Naming
+from quorate.ops.cli.exits import UsageError
+from quorate.ops.cli.output import Answer, Live, Row
+from quorate.ops.cli.tables import printable
+from quorate.ops.cli.values import parse_value, show
+from quorate.ops.commands.data.following import follow
+from quorate.ops.commands.data.typed import Commands
+from quorate.ops.jobs.child import GRACE_S
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, run_holding
+from quorate.primitives.types.election.handle import Candidate, Deposed, Election, Leadership
+from quorate.router.client.client import Client
+
+commands: Final = Commands(Election)
+app: Final = commands.app
+
+
+@app.command
+def run(
+    name: str, /, *command: CommandLine, data: str | None = None, text: Flag = False,
+    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
+) -> int:
+    """Wait to become the leader, run COMMAND, and resign.
+
+    Example: quorate election run scheduler -- ./scheduler
+
+    COMMAND has QUORATE_FENCING_TOKEN (the term), QUORATE_NAME and QUORATE_SESSION in its environment, and
+    receives the signals that are sent to quorate. If the leadership is lost while COMMAND runs, COMMAND gets
+    TERM, and KILL after the grace period.
+
+    The wait has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4 if the time
+    limit passed, or 8 if the leadership was lost.
+
+    Parameters
+    ----------
+    name
+        The election's name; it is created if it does not exist.
+    command
+        The command to run, after --.
+    data
+        Text or JSON that others see while this candidate leads. Default: the host's name.
+    text
+        Store the data as text, even if it parses as JSON.
+    session_timeout
+        If this computer fails, another candidate leads after this long.
+    grace
+        Time from TERM to KILL if the leadership is lost.
+    """
+    name = common.full_name(name)
+    if not command:
+        raise UsageError("COMMAND is missing; usage: quorate election run NAME -- COMMAND ...")
+    brought = socket.gethostname() if data is None else parse_value(data, as_text=text)
+
+    @asynccontextmanager
+    async def hold(client: Client) -> AsyncIterator[int | None]:
+        async with client.election(name).campaign(brought) as term:
+            yield term.term
+
+    return run_holding(
+        "leadership of", name, command, hold, common, session_timeout=session_timeout, grace=grace,
+        lost_by=(Deposed,),
+    )
+
+
+@commands.query
+async def leader(election: Election) -> Answer | None:
+    """Print the leader, and its term, which is the fencing token.
+
+    Exit code 3: there is no leader.
+    """
+    found = await election.leader()
+    if found is None or found.leader is None:
+        return None
+    return Answer({"name": election.name, **_parts(found)}, parts=True)
+
+
+@commands.follow
+async def observe(
+    election: Election, /, *, count: Positive | None = None, common: Common = DEFAULTS
+) -> int:
+    """Print the leader, and each new one as it takes over, until interrupted.
+
+    Parameters
+    ----------
+    count
+        Stop after this many lines.
+    """
+    live = Live(_line, ("term", "leader", "session", "candidate"))
+    return await follow(common, live, _told(election), count=count)
+
+
+async def _told(election: Election) -> AsyncGenerator[Row, None]:
+    async with aclosing(election.observe()) as changes:
+        async for found in changes:
+            yield _parts(found)
+
+
+def _parts(found: Leadership) -> Row:
+    """The leader as a record; all nulls while there is none."""
+    leader: Candidate | None = found.leader
+    return {
+        "term": found.term if leader is not None else None,
+        "leader": None if leader is None else leader.data,
+        "session": None if leader is None else leader.session,
+        "candidate": None if leader is None else leader.id,
+    }
+
+
+def _line(row: Row) -> str:
+    if row["candidate"] is None:
+        return "no leader"
+    return printable(f"term {row['term']}: {show(row['leader'])}")

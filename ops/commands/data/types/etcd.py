@@ -1,0 +1,265 @@
+"""``quorate etcd``: the key spaces of etcd's clients."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, AsyncIterator
+from typing import Annotated, Final
+
+from quorate.ops.cli.arguments import FILLED, Condition, Flag, Positive, Revision, read_by
+from quorate.ops.cli.common import DEFAULTS, Common
+from quorate.ops.cli.exits import DONE, NOT_FOUND, UsageError
+from quorate.ops.cli.output import Answer, Live, Row, Rows, met
+from quorate.ops.cli.tables import printable
+from quorate.ops.commands.data.following import follow
+from quorate.ops.commands.data.typed import Commands
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.types.etcd.handle import Etcd, EtcdEntry
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN
+
+commands: Final = Commands(Etcd, noun="key space")
+app: Final = commands.app
+
+_COLUMNS: Final = ("key", "value", "mod_revision")
+_EVENT: Final = ("kind", "key", "value", "revision")
+
+
+def _text(data: bytes) -> str:
+    """Bytes for people: as text, with escapes for what is none."""
+    return data.decode(errors="backslashreplace")
+
+
+def _parts(entry: EtcdEntry) -> Row:
+    lease = _lease_id(entry.lease) if entry.lease else None
+    return {**entry._asdict(), "key": _text(entry.key), "value": _text(entry.value), "lease": lease}
+
+
+_LEASE: Final = re.compile(r"-?[0-9a-fA-F]{1,16}")
+
+
+def _lease_id(lease: int) -> str:
+    """The id of a lease in hexadecimal, as ``etcdctl`` prints it."""
+    return f"{lease:016x}"
+
+
+def _read_lease(text: str) -> int:
+    """The id of a lease that :func:`_lease_id` has written. Raises ValueError."""
+    lease = 0 if _LEASE.fullmatch(text) is None else int(text, 16)
+    if not lease or not INT_MIN <= lease <= INT_MAX:
+        raise ValueError(f"{text!r} is no id of a lease: expected up to 16 hexadecimal digits")
+    return lease
+
+
+Lease = Annotated[int, read_by(_read_lease, "ID")]
+
+
+# --- Entries ----------------------------------------------------------------------------------------------
+
+
+@commands.create
+async def put(
+    entries: Etcd, key: str, value: str, /, *, lease: Lease | None = None,
+    if_revision: Annotated[Revision | None, Condition] = None,
+) -> Answer:
+    """Set the value of a key, and print its revision.
+
+    With a condition it prints nothing. Exit code 4: the condition is not met.
+
+    Parameters
+    ----------
+    key
+        The key.
+    value
+        The value, as it is.
+    lease
+        Remove the entry when this lease ends; see the command grant.
+    if_revision
+        Only if the last change of the entry has this revision; 0: if there is none.
+    """
+    if if_revision is not None:
+        return met({"key": key}, await entries.replace(key, value, revision=if_revision, lease=lease or 0))
+    revision = await entries.put(key, value, lease=lease or 0)
+    return Answer({"key": key, "revision": revision}, str(revision))
+
+
+@commands.query
+async def get(
+    entries: Etcd, key: str, /, *, prefix: Flag = False, revision: Revision | None = None,
+    limit: Positive | None = None,
+) -> Answer | Rows | None:
+    """Print the value of a key.
+
+    -w json also prints its revisions and its lease. Exit code 3: the key does not exist.
+
+    Parameters
+    ----------
+    key
+        The key; with --prefix what keys begin with, which may be empty.
+    prefix
+        List all entries whose keys begin with the key.
+    revision
+        As it was at this revision.
+    limit
+        With --prefix: print at most this many.
+    """
+    if prefix:
+        found = entries.range(prefix=key, revision=revision, limit=limit)
+        return Rows(_COLUMNS, (_parts(entry) async for entry in found))
+    entry = await entries.entry(key, revision=revision)
+    return None if entry is None else Answer(_parts(entry), _text(entry.value))
+
+
+@commands.query
+async def size(
+    entries: Etcd, /, *, prefix: Annotated[str, FILLED] | None = None, revision: Revision | None = None
+) -> Answer:
+    """Print the number of entries.
+
+    Parameters
+    ----------
+    prefix
+        Only keys that begin with this.
+    revision
+        As it was at this revision.
+    """
+    count = await entries.size(prefix=prefix, revision=revision)
+    return Answer({"name": entries.name, "size": count}, str(count))
+
+
+@commands.change
+async def remove(entries: Etcd, key: str, /, *, prefix: Flag = False) -> Answer:
+    """Remove a key, and print how many were removed.
+
+    Exit code 3: there is none.
+
+    Parameters
+    ----------
+    key
+        The key; with --prefix what keys begin with.
+    prefix
+        Remove all entries whose keys begin with the key, at one moment.
+    """
+    if prefix and not key:
+        text = "an empty key with --prefix would remove everything: `quorate primitive delete` does that"
+        raise UsageError(text)
+    removed = await entries.remove_range(prefix=key) if prefix else int(await entries.remove(key))
+    return Answer({"key": key, "removed": removed}, str(removed), code=DONE if removed else NOT_FOUND)
+
+
+@commands.follow
+async def watch(
+    entries: Etcd, key: str | None = None, /, *, prefix: Flag = False, revision: Revision | None = None,
+    count: Positive | None = None, common: Common = DEFAULTS,
+) -> int:
+    """Print changes as they happen, until interrupted.
+
+    Parameters
+    ----------
+    key
+        Only changes of this key; without it, of all.
+    prefix
+        Of all keys that begin with the key.
+    revision
+        Continue after this revision.
+    count
+        Stop after this many lines.
+    """
+    one, first = (None, key) if prefix else (key, None)
+    async with entries.watch(one, prefix=first, revision=revision) as events:
+        return await follow(common, Live(_line, _EVENT), _told(events), count=count)
+
+
+async def _told(events: Watch) -> AsyncGenerator[Row, None]:
+    async for event in events:
+        value = None if event.value is None else _text(event.value.value)
+        yield {"kind": event.kind, "key": _text(event.key), "value": value, "revision": event.revision}
+
+
+def _line(row: Row) -> str:
+    parts = [f"{row['kind']:7}", row["key"], *([] if row["value"] is None else [row["value"]])]
+    return printable("  ".join(parts))
+
+
+# --- Leases -----------------------------------------------------------------------------------------------
+
+
+@commands.create
+async def grant(entries: Etcd, ttl: Positive, /, *, lease: Lease | None = None) -> Answer:
+    """Create a lease, and print its id, in hexadecimal as etcdctl does.
+
+    Entries that are put with it are removed when it ends.
+
+    Parameters
+    ----------
+    ttl
+        It ends so many seconds after its last renewal.
+    lease
+        The id; without it, the cluster chooses one.
+    """
+    made = _lease_id(await entries.grant(ttl, lease=lease or 0))
+    return Answer({"lease": made, "ttl": ttl}, made)
+
+
+@commands.change
+async def renew(entries: Etcd, lease: Lease, /) -> Answer:
+    """Start the time to live of a lease again.
+
+    Exit code 3: the lease has ended.
+
+    Parameters
+    ----------
+    lease
+        Its id.
+    """
+    return met({"lease": _lease_id(lease)}, await entries.renew(lease), as_="renewed", otherwise=NOT_FOUND)
+
+
+@commands.change
+async def revoke(entries: Etcd, lease: Lease, /) -> Answer:
+    """End a lease, and remove its entries.
+
+    Exit code 3: the lease has ended.
+
+    Parameters
+    ----------
+    lease
+        Its id.
+    """
+    return met({"lease": _lease_id(lease)}, await entries.revoke(lease), as_="revoked", otherwise=NOT_FOUND)
+
+
+@commands.query
+async def leases(entries: Etcd) -> Rows:
+    """List the leases, with the seconds that they live and that are left, and the number of their entries."""
+
+    async def rows() -> AsyncIterator[Row]:
+        for lease in await entries.leases():
+            info = await entries.lease(lease)
+            if info is not None:
+                keys = len(await entries.lease_keys(lease))
+                yield {"lease": _lease_id(lease), "ttl": info.ttl, "left": info.left, "entries": keys}
+
+    return Rows(("lease", "ttl", "left", "entries"), rows())
+
+
+# --- History ----------------------------------------------------------------------------------------------
+
+
+@commands.change
+async def compact(entries: Etcd, revision: Revision, /) -> Answer:
+    """Free what only earlier revisions show. They can no longer be read.
+
+    Parameters
+    ----------
+    revision
+        The oldest revision that can be read from now on.
+    """
+    await entries.compact(revision)
+    return Answer({"name": entries.name, "oldest": revision})
+
+
+@commands.query
+async def history(entries: Etcd) -> Answer:
+    """Print the oldest revision that can be read (0: any), and the latest."""
+    found = await entries.history()
+    return Answer({"oldest": found.oldest, "latest": found.latest}, parts=True)

@@ -1,0 +1,32 @@
+"""``quorate id-generator``: numbers that nobody else gets."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import Positive
+from quorate.ops.cli.output import Answer, Rows
+from quorate.ops.commands.data.typed import Commands
+from quorate.primitives.types.id_generator.handle import IdGenerator
+
+commands: Final = Commands(IdGenerator, noun="id generator")
+app: Final = commands.app
+
+
+@commands.change
+async def take(ids: IdGenerator, count: Positive = 1, /) -> Rows:
+    """Take new ids, and print them.
+
+    Parameters
+    ----------
+    count
+        How many.
+    """
+    return Rows(("id",), [{"id": one} for one in await ids.take(count)])
+
+
+@commands.query
+async def last(ids: IdGenerator) -> Answer:
+    """Print the highest id that any client has taken; 0 if there is none."""
+    found = await ids.last()
+    return Answer({"name": ids.name, "last": found}, str(found))

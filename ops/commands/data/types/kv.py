@@ -1,0 +1,374 @@
+"""``quorate kv``: key spaces with transactions, earlier revisions and leases."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Annotated, Any, Final
+
+from quorate.ops.cli.arguments import (
+    Condition,
+    Flag,
+    KeyArgument,
+    Positive,
+    Prefix,
+    Revision,
+    Seconds,
+    ValueArgument,
+)
+from quorate.ops.cli.exits import CONDITION, DONE, NOT_FOUND, UsageError
+from quorate.ops.cli.output import Answer, Row, Rows, met
+from quorate.ops.cli.values import parse_value, parse_whole, show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.sorting import check_removal, rows_of
+from quorate.ops.commands.data.typed import Commands
+from quorate.primitives.types.kv.handle import AnyStep, Check, Get, Kv, KvEntry, KvPage, Put, Remove
+
+commands: Final = Commands(Kv, noun="key space")
+app: Final = commands.app
+
+_COLUMNS: Final = ("key", "value", "revision")
+
+
+def _parts(key: Any, entry: KvEntry) -> Row:
+    return {
+        "key": key, "value": entry.value, "revision": entry.revision, "created": entry.created,
+        "changes": entry.changes, "lease": entry.lease,
+    }
+
+
+# --- Entries ----------------------------------------------------------------------------------------------
+
+
+@commands.create
+async def put(
+    entries: Kv, key: KeyArgument, value: ValueArgument, /, *, lease: Positive | None = None,
+    if_absent: Annotated[Flag, Condition] = False,
+    if_revision: Annotated[Revision | None, Condition] = None,
+) -> Answer:
+    """Set the value of a key, and print its revision.
+
+    With a condition it prints nothing. Exit code 4: the condition is not met.
+
+    Parameters
+    ----------
+    key
+        The key.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    lease
+        Remove the entry when this lease ends; see the command grant.
+    if_absent
+        Only if the key does not exist.
+    if_revision
+        Only if the entry has this revision.
+    """
+    if if_absent:
+        return met({"key": key}, await entries.put_if_absent(key, value, lease=lease))
+    if if_revision is not None:
+        return met({"key": key}, await entries.replace(key, value, revision=if_revision, lease=lease))
+    revision = await entries.put(key, value, lease=lease)
+    return Answer({"key": key, "revision": revision}, str(revision))
+
+
+@commands.query
+async def get(entries: Kv, key: KeyArgument, /, *, revision: Revision | None = None) -> Answer | None:
+    """Print the value of a key.
+
+    -w json also prints its revisions and its lease. Exit code 3: the key does not exist.
+
+    Parameters
+    ----------
+    key
+        The key.
+    revision
+        As it was at this revision.
+    """
+    entry = await entries.entry(key, revision=revision)
+    return None if entry is None else Answer(_parts(key, entry), show(entry.value))
+
+
+@commands.query
+async def items(
+    entries: Kv, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
+    prefix: Prefix | None = None, revision: Revision | None = None, limit: Positive | None = None,
+    reverse: Flag = False,
+) -> Rows:
+    """List entries in order, all as they were at one revision.
+
+    Parameters
+    ----------
+    start
+        Begin at this key.
+    end
+        Stop before this key.
+    prefix
+        Only keys that begin with this.
+    revision
+        As they were at this revision.
+    limit
+        Print at most this many.
+    reverse
+        Begin with the last one.
+    """
+    pages = entries.pages(
+        start, end, prefix=_prefix(prefix), revision=revision, limit=limit, reverse=reverse
+    )
+    return Rows(_COLUMNS, rows_of(pages, lambda item: _parts(*item)))
+
+
+@commands.query
+async def size(
+    entries: Kv, /, *, prefix: Prefix | None = None, revision: Revision | None = None
+) -> Answer:
+    """Print the number of entries.
+
+    Parameters
+    ----------
+    prefix
+        Only keys that begin with this.
+    revision
+        As it was at this revision.
+    """
+    count = await entries.size(prefix=_prefix(prefix), revision=revision)
+    return Answer({"name": entries.name, "size": count}, str(count))
+
+
+@commands.change
+async def remove(
+    entries: Kv, key: KeyArgument, /, *, if_revision: Annotated[Revision | None, Condition] = None
+) -> Answer:
+    """Remove a key.
+
+    Exit code 3: the key does not exist. 4: it has another revision.
+
+    Parameters
+    ----------
+    key
+        The key.
+    if_revision
+        Only if the entry has this revision.
+    """
+    removed = await entries.remove(key, revision=if_revision)
+    there = not removed and if_revision is not None and await entries.contains(key)
+    code = DONE if removed else CONDITION if there else NOT_FOUND
+    return Answer({"key": key, "removed": removed}, code=code)
+
+
+@commands.change
+async def remove_range(
+    entries: Kv, /, *, start: KeyArgument | None = None, end: KeyArgument | None = None,
+    prefix: KeyArgument | None = None,
+) -> Answer:
+    """Remove all entries of a range, or those with a prefix, at once.
+
+    Exit code 3: there are none.
+
+    Parameters
+    ----------
+    start
+        Begin at this key.
+    end
+        Stop before this key.
+    prefix
+        Only keys that begin with this.
+    """
+    check_removal(start, end, prefix)
+    removed = await entries.remove_range(start, end, prefix=_prefix(prefix))
+    return Answer({"name": entries.name, "removed": removed}, code=DONE if removed else NOT_FOUND)
+
+
+@commands.change
+async def clear(entries: Kv) -> Answer:
+    """Remove all entries. Earlier revisions can still be read."""
+    await entries.clear()
+    return Answer({"name": entries.name, "cleared": True})
+
+
+def _prefix(prefix: Any) -> str | bytes | None:
+    if type(prefix) is int:
+        raise UsageError("--prefix does not work with integers; use --start and --end")
+    return None if prefix is None else prefix
+
+
+declare_watch(commands, keyed=True)
+
+
+# --- Transactions -----------------------------------------------------------------------------------------
+
+_RELATIONS: Final = ("=", "!=", "<", ">")
+_FORMS: Final = (
+    "expected 'if KEY exists', 'if KEY missing', 'if KEY value = VALUE', 'if KEY revision = N',"
+    " 'put KEY VALUE', 'get KEY', 'remove KEY' or 'else'"
+)
+
+
+@commands.create
+async def transact(entries: Kv, /, *steps: str) -> Answer:
+    """Check entries, then change and read some, all at once.
+
+    Each check and each step is one argument in quotes. Checks: 'if KEY exists', 'if KEY missing', 'if KEY
+    revision = N', also with value, created, changes or lease, and with !=, < or >. Steps: 'put KEY VALUE',
+    'get KEY', 'remove KEY'; KEY* means all keys with that prefix. These keys are texts without spaces.
+
+    The steps before else run if all checks hold, and those behind it if not. Prints the entries that were
+    read. Exit code 4: a check does not hold.
+
+    Parameters
+    ----------
+    steps
+        Such as 'if mode revision = 7' 'put mode blue' else 'get mode'.
+    """
+    checks: list[Check] = []
+    branches: tuple[list[AnyStep], list[AnyStep]] = ([], [])
+    branch = 0
+    for step in steps:
+        if step == "else" and branch == 0:
+            branch = 1
+        elif step.startswith("if ") and branch == 0:
+            checks.append(_check(step))
+        else:
+            branches[branch].append(_step(step))
+    result = await entries.transact(checks, *branches)
+    read: list[Row] = []
+    for done, found in zip(branches[0 if result.held else 1], result.results, strict=True):
+        if isinstance(found, KvEntry) and isinstance(done, Get):
+            read.append(_parts(done.key, found))
+        elif isinstance(found, KvPage):
+            read += [_parts(key, entry) for key, entry in found.items]
+    plain = "\n".join([f"{show(row['key'])}\t{show(row['value'])}" for row in read])
+    record = {"held": result.held, "revision": result.revision, "read": read}
+    return Answer(record, plain or None, code=DONE if result.held else CONDITION)
+
+
+def _check(step: str) -> Check:
+    match step.split(maxsplit=4):
+        case [_, key, "exists" | "missing" as there]:
+            return Check(key, exists=there == "exists")
+        case [_, key, "value", "=" | "!=" as relation, value]:
+            return Check(key, value=parse_value(value), relation=relation)
+        case [_, key, "revision" | "created" | "changes" | "lease" as what, relation, number] if (
+            relation in _RELATIONS
+        ):
+            return Check(key, relation=relation, **{what: parse_whole(number)})  # type: ignore[arg-type]  # checked
+    raise UsageError(f"{step!r} is no check: {_FORMS}")
+
+
+def _step(step: str) -> AnyStep:
+    match step.split(maxsplit=2):
+        case ["put", key, value]:
+            return Put(key, parse_value(value))
+        case ["remove", key]:
+            return Remove(prefix=key[:-1]) if key.endswith("*") else Remove(key)
+        case ["get", key]:
+            return Get(prefix=key[:-1]) if key.endswith("*") else Get(key)
+    raise UsageError(f"{step!r} is no step: {_FORMS}")
+
+
+# --- Leases -----------------------------------------------------------------------------------------------
+
+
+@commands.create
+async def grant(entries: Kv, ttl: Seconds, /) -> Answer:
+    """Create a lease, and print its number.
+
+    Entries that are put with it are removed when it ends.
+
+    Parameters
+    ----------
+    ttl
+        It ends this long after its last renewal, in seconds or with a unit: 250ms, 2m, 1h, 7d.
+    """
+    lease = await entries.grant(ttl)
+    return Answer({"lease": lease.number, "ttl": ttl}, str(lease.number))
+
+
+@commands.change
+async def renew(entries: Kv, lease: Positive, /) -> Answer:
+    """Start the time to live of a lease again.
+
+    Exit code 3: the lease has ended.
+
+    Parameters
+    ----------
+    lease
+        Its number.
+    """
+    return met({"lease": lease}, await entries.lease(lease).renew(), as_="renewed", otherwise=NOT_FOUND)
+
+
+@commands.change
+async def revoke(entries: Kv, lease: Positive, /) -> Answer:
+    """End a lease, and remove its entries.
+
+    Exit code 3: the lease has ended.
+
+    Parameters
+    ----------
+    lease
+        Its number.
+    """
+    return met({"lease": lease}, await entries.lease(lease).revoke(), as_="revoked", otherwise=NOT_FOUND)
+
+
+@commands.query
+async def leases(entries: Kv) -> Rows:
+    """List the leases, with the seconds that they live and that are left.
+
+    A lease without these ends with a client's session.
+    """
+
+    async def rows() -> AsyncIterator[Row]:
+        async for number in entries.leases():
+            info = await entries.lease(number).info()
+            if info is not None:
+                yield {"lease": number, "ttl": info.ttl, "left": info.left}
+
+    return Rows(("lease", "ttl", "left"), rows())
+
+
+@commands.query
+async def lease_keys(entries: Kv, lease: Positive, /) -> Rows:
+    """List the keys of the entries that a lease removes when it ends.
+
+    Parameters
+    ----------
+    lease
+        Its number.
+    """
+    return Rows(("key",), ({"key": key} async for key in entries.lease(lease).keys()))  # noqa: SIM118  # no dict
+
+
+# --- History ----------------------------------------------------------------------------------------------
+
+
+@commands.change
+async def compact(entries: Kv, revision: Revision, /) -> Answer:
+    """Free what only earlier revisions show. They can no longer be read.
+
+    Parameters
+    ----------
+    revision
+        The oldest revision that can be read from now on.
+    """
+    await entries.compact(revision)
+    return Answer({"name": entries.name, "oldest": revision})
+
+
+@commands.query
+async def history(entries: Kv) -> Answer:
+    """Print the oldest and the latest revision that can be read, and for how many seconds they are kept."""
+    found = await entries.history()
+    return Answer({"oldest": found.oldest, "latest": found.latest, "seconds": found.seconds}, parts=True)
+
+
+@commands.create
+async def keep(entries: Kv, seconds: Seconds | None = None, /) -> Answer:
+    """Compact by itself whatever is older than this.
+
+    Parameters
+    ----------
+    seconds
+        In seconds or with a unit: 2m, 1h, 7d. Without it, only the command compact frees anything.
+    """
+    await entries.keep_history(seconds)
+    return Answer({"name": entries.name, "seconds": seconds})

@@ -1,0 +1,63 @@
+"""``quorate latch``: wait until others have counted down."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import Positive, Whole
+from quorate.ops.cli.output import Answer
+from quorate.ops.commands.data.typed import Commands, Option
+from quorate.primitives.types.latch.handle import Latch
+
+_COUNT: Final = Option(
+    "count", Positive | None, None,
+    "First count, 1 by default, if this command creates the latch; an existing one must have the same.",
+)
+
+commands: Final = Commands(Latch, opening=(_COUNT,))
+app: Final = commands.app
+
+
+@commands.create
+async def count_down(latch: Latch, number: Positive = 1, /) -> Answer:
+    """Lower the count, and print what is left. At 0, all waiting commands go on.
+
+    Parameters
+    ----------
+    number
+        By how much.
+    """
+    return _shown(latch, await latch.count_down(number))
+
+
+@commands.create_and_wait
+async def wait(latch: Latch) -> Answer:
+    """Wait until the count is 0.
+
+    The wait has no time limit unless --timeout sets one. Exit code 4: the time limit passed.
+    """
+    await latch.wait()
+    return Answer({"name": latch.name, "count": 0})
+
+
+@commands.query
+async def show(latch: Latch) -> Answer:
+    """Print the count."""
+    return _shown(latch, await latch.count())
+
+
+@commands.create
+async def reset(latch: Latch, number: Whole | None = None, /) -> Answer:
+    """Set the count, by default to the first one.
+
+    Parameters
+    ----------
+    number
+        The new count.
+    """
+    await latch.reset(number)
+    return Answer({"name": latch.name, "reset": True})
+
+
+def _shown(latch: Latch, count: int) -> Answer:
+    return Answer({"name": latch.name, "count": count}, str(count))

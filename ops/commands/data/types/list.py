@@ -1,0 +1,138 @@
+"""``quorate list``: elements by index."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import Positive, ValueArgument, Whole
+from quorate.ops.cli.exits import NOT_FOUND
+from quorate.ops.cli.output import Answer, Rows, first, met
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import Commands, declare_contents
+from quorate.primitives.types.list.handle import List
+
+commands: Final = Commands(List)
+app: Final = commands.app
+
+
+@commands.create
+async def append(elements: List, value: ValueArgument, /, *more: ValueArgument) -> Answer:
+    """Add elements at the end.
+
+    Parameters
+    ----------
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    more
+        More elements.
+    """
+    await elements.extend([value, *more])
+    return Answer({"name": elements.name, "appended": 1 + len(more)})
+
+
+@commands.create
+async def insert(elements: List, index: Whole, value: ValueArgument, /) -> Answer:
+    """Insert an element at an index; those after it move up.
+
+    Parameters
+    ----------
+    index
+        Index of the new element; beyond the end, the element is appended.
+    value
+        The new element: JSON if it parses as JSON, else text.
+    """
+    revision = await elements.insert(index, value)
+    return Answer({"name": elements.name, "revision": revision})
+
+
+@commands.query
+async def get(elements: List, index: Whole, /) -> Answer:
+    """Print the element at an index.
+
+    Exit code 3: there is no such index.
+
+    Parameters
+    ----------
+    index
+        0 is the first element, -1 the last.
+    """
+    value = await elements.get(index)
+    return Answer({"index": index, "value": value}, show(value))
+
+
+@commands.change
+async def set_(elements: List, index: Whole, value: ValueArgument, /) -> Answer:
+    """Replace the element at an index.
+
+    Exit code 3: there is no such index.
+
+    Parameters
+    ----------
+    index
+        0 is the first element, -1 the last.
+    value
+        The new element: JSON if it parses as JSON, else text.
+    """
+    revision = await elements.set(index, value)
+    return Answer({"index": index, "revision": revision})
+
+
+@commands.change
+async def remove(elements: List, value: ValueArgument, /) -> Answer:
+    """Remove the first element that equals VALUE.
+
+    Exit code 3: there is none.
+
+    Parameters
+    ----------
+    value
+        JSON if it parses as JSON, else text.
+    """
+    return met({"name": elements.name}, await elements.remove(value), as_="removed", otherwise=NOT_FOUND)
+
+
+@commands.change
+async def pop(elements: List, index: Whole = -1, /) -> Answer:
+    """Remove the last element, or the one at an index, and print it.
+
+    Exit code 3: there is none.
+
+    Parameters
+    ----------
+    index
+        0 is the first element, -1 the last.
+    """
+    value = await elements.pop(index)
+    return Answer({"name": elements.name, "value": value}, show(value))
+
+
+@commands.query
+async def index(elements: List, value: ValueArgument, /) -> Answer | None:
+    """Print the index of the first element that equals VALUE.
+
+    Exit code 3: there is none.
+
+    Parameters
+    ----------
+    value
+        JSON if it parses as JSON, else text.
+    """
+    at = await elements.index(value)
+    return None if at is None else Answer({"name": elements.name, "index": at}, str(at))
+
+
+@commands.query
+async def items(elements: List, /, *, limit: Positive | None = None) -> Rows:
+    """List all elements in order.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many.
+    """
+    return Rows(("value",), ({"value": one} async for one in first(elements.slice(), limit)))
+
+
+declare_contents(commands, "elements")
+declare_watch(commands)

@@ -1,0 +1,101 @@
+"""``quorate lock``: run a command while holding a lock, and show its holder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated, Final
+
+from quorate.ops.cli.arguments import CommandLine, Flag, Seconds
+from quorate.ops.cli.common import NAMING, Naming
+from quorate.ops.cli.exits import UsageError
+from quorate.ops.cli.output import Answer
+from quorate.ops.cli.program import Parameter
+from quorate.ops.commands.data.typed import Commands
+from quorate.ops.jobs.child import GRACE_S
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, holding, run_holding
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.lock.handle import Lock
+from quorate.primitives.wire.together import check_full_name
+from quorate.router.client.client import Client
+
+commands: Final = Commands(Lock)
+app: Final = commands.app
+
+
+@app.command
+def run(
+    name: str, /, *command: CommandLine,
+    also: Annotated[Sequence[str], Parameter(metavar="NAME", read=str, repeats=True)] = (),
+    delay: Seconds | None = None, no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S,
+    grace: Seconds = GRACE_S, common: Naming = NAMING,
+) -> int:
+    """Acquire a lock, run COMMAND, and release the lock.
+
+    Example: quorate lock run backup -- rsync -a /home nas:
+
+    COMMAND has QUORATE_FENCING_TOKEN, QUORATE_NAME and QUORATE_SESSION in its environment, and receives the
+    signals that are sent to quorate. If the lock is lost while COMMAND runs, COMMAND gets TERM, and KILL
+    after the grace period.
+
+    The wait for the lock has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4
+    if the lock was not obtained, or 8 if it was lost.
+
+    Parameters
+    ----------
+    name
+        The lock's name; it is created if it does not exist.
+    command
+        The command to run, after --.
+    also
+        Another lock to hold at the same time; may be given several times. COMMAND runs when all are
+        acquired, and has their tokens in QUORATE_FENCING_TOKENS, in the order given. If one is lost, all are
+        released.
+    delay
+        If this session is lost while COMMAND runs, the lock stays closed for this long.
+    no_wait
+        Give up at once if another session holds the lock.
+    session_timeout
+        If this computer fails, others get the lock after this long.
+    grace
+        Time from TERM to KILL if the lock is lost.
+    """
+    name = common.full_name(name)
+    if not command:
+        raise UsageError("COMMAND is missing; usage: quorate lock run NAME -- COMMAND ...")
+    names = (name, *map(common.full_name, also))
+    job = Job()
+
+    async def ask(client: Client) -> Held | None:
+        if not also:
+            lock = client.lock(name, delay=delay)
+            return await (lock.try_acquire() if no_wait else lock.acquire())
+        locks = client.locks(*names, delay=delay)
+        held = await (locks.try_acquire() if no_wait else locks.acquire())
+        if held is not None:
+            tokens = [str(held.tokens[check_full_name(one)]) for one in names]
+            job.environment["QUORATE_FENCING_TOKENS"] = " ".join(tokens)
+        return held
+
+    return run_holding(
+        "locks" if also else "lock", ", ".join(names), command, holding(ask), common,
+        session_timeout=session_timeout, grace=grace, job=job,
+    )
+
+
+@commands.query
+async def show(lock: Lock) -> Answer | None:
+    """Print the session that holds a lock, and its fencing token.
+
+    `quorate primitive holders NAME` names the client and those that wait. Exit code 3: the lock is free.
+    """
+    holder = await lock.holder()
+    if holder is None:
+        return None
+    return Answer({"name": lock.name, "session": holder.session, "token": holder.token}, parts=True)
+
+
+@commands.query
+async def waiting(lock: Lock) -> Answer:
+    """Print how many calls wait for a lock."""
+    count = await lock.waiting()
+    return Answer({"name": lock.name, "waiting": count}, str(count))

@@ -1,0 +1,192 @@
+"""``quorate log``: entries in order, for any number of readers."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from typing import Any, Final
+
+import trio
+
+from quorate.ops.cli.arguments import Flag, Positive, Revision, Seconds, ValueArgument, Whole
+from quorate.ops.cli.common import DEFAULTS, Common
+from quorate.ops.cli.exits import notice
+from quorate.ops.cli.output import Answer, Live, LiveWriter, Row, Rows, first
+from quorate.ops.cli.tables import printable
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch, until_ended
+from quorate.ops.commands.data.typed import Commands, declare_contents
+from quorate.primitives.types.log.handle import EntriesMissed, Log
+
+commands: Final = Commands(Log)
+app: Final = commands.app
+
+
+@commands.change
+async def append(log: Log, value: ValueArgument, /, *more: ValueArgument) -> Answer:
+    """Append entries, and print the index of the first one; the others follow it.
+
+    Parameters
+    ----------
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    more
+        More entries.
+    """
+    indexes = await log.append_many([value, *more])
+    return Answer({"name": log.name, "index": indexes[0], "appended": len(indexes)}, str(indexes[0]))
+
+
+@commands.query
+async def items(log: Log, /, *, start: Whole = 0, limit: Positive | None = None) -> Rows:
+    """List the entries in order.
+
+    Parameters
+    ----------
+    start
+        Begin at this index.
+    limit
+        Print at most this many.
+    """
+    return Rows(("index", "value"), _rows(first(log.read(start), limit)))
+
+
+async def _rows(found: AsyncIterator[Any]) -> AsyncIterator[dict[str, Any]]:
+    async for entry in found:
+        yield {"index": entry.index, "value": entry.value}
+
+
+@commands.query
+async def info(log: Log) -> Answer:
+    """Print where a log begins and ends, its size and its limits."""
+    found = await log.info()
+    record = {name: getattr(found, name) for name in type(found).__dataclass_fields__}
+    return Answer({"name": log.name, **record}, parts=True)
+
+
+@commands.change
+async def retain(
+    log: Log, *, entries: Positive | None = None, bytes: Positive | None = None, age: Seconds | None = None
+) -> Answer:
+    """Set what a log keeps at most. A limit that is left out is removed.
+
+    Parameters
+    ----------
+    entries
+        Most entries.
+    bytes
+        Largest size of all values together.
+    age
+        Longest time since an entry was appended.
+    """
+    await log.retain(entries=entries, size=bytes, age=age)
+    return Answer({"name": log.name, "entries": entries, "bytes": bytes, "age": age})
+
+
+@commands.change
+async def trim(log: Log, before: Revision, /) -> Answer:
+    """Remove the first entries.
+
+    Parameters
+    ----------
+    before
+        The index of the first entry that stays.
+    """
+    await log.trim(before)
+    return Answer({"name": log.name, "before": before})
+
+
+@commands.query
+async def consumers(log: Log) -> Rows:
+    """List the consumers with the index of the entry that each wants next."""
+
+    async def rows() -> AsyncIterator[dict[str, Any]]:
+        async for name, position in log.consumers():
+            yield {"consumer": name, "next": position}
+
+    return Rows(("consumer", "next"), rows())
+
+
+_SAVE_S: Final = 1.0
+"""How long the command waits at its end until the position is saved."""
+
+
+@commands.follow
+async def consume(
+    log: Log, consumer: str, /, *, count: Positive | None = None, common: Common = DEFAULTS
+) -> int:
+    """Print entries as they come, from where this consumer stopped, until interrupted.
+
+    The cluster remembers the position. After a crash, up to 100 entries come again. Run a consumer once at a
+    time, for example under `quorate lock run`.
+
+    Parameters
+    ----------
+    consumer
+        A name for the reader; a new one begins with the first entry.
+    count
+        Stop after this many entries.
+    """
+    done = 0
+
+    async def take(row: Row) -> None:
+        nonlocal done
+        await writer.write(row)
+        done = row["index"] + 1
+
+    with LiveWriter(common.write, Live(_line, ("index", "value"))) as writer:
+        try:
+            return await until_ended(common, _consumed(log, consumer), take, count=count)
+        finally:
+            if done:
+                with trio.move_on_after(_SAVE_S, shield=True):
+                    await log.save(consumer, done)
+
+
+async def _consumed(log: Log, consumer: str) -> AsyncGenerator[Row, None]:
+    while True:
+        try:
+            async for entry in log.consume(consumer):
+                yield {"index": entry.index, "value": entry.value}
+        except EntriesMissed as missed:
+            notice(str(missed))
+
+
+def _line(row: Row) -> str:
+    return printable(f"{row['index']}  {show(row['value'])}")
+
+
+@commands.change
+async def save(log: Log, consumer: str, next: Whole, /, *, back: Flag = False) -> Answer:
+    """Set the index of the entry that a consumer wants next.
+
+    Parameters
+    ----------
+    consumer
+        The consumer's name.
+    next
+        The index of the entry.
+    back
+        Also if it has read further, so that it gets entries again.
+    """
+    await log.save(consumer, next, back=back)
+    return Answer({"name": log.name, "consumer": consumer, "next": next})
+
+
+@commands.change
+async def forget(log: Log, consumer: str, /) -> Answer | None:
+    """Remove a consumer.
+
+    Exit code 3: there is none of this name.
+
+    Parameters
+    ----------
+    consumer
+        The consumer's name.
+    """
+    if not await log.forget(consumer):
+        return None
+    return Answer({"name": log.name, "consumer": consumer, "forgotten": True})
+
+
+declare_contents(commands, "entries")
+declare_watch(commands)

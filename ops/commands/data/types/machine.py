@@ -1,0 +1,56 @@
+"""``quorate machine``: state machines of users' own classes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import ValueArgument
+from quorate.ops.cli.output import Answer
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import Commands, Option
+from quorate.primitives.types.machine.handle import Machine
+
+_KIND: Final = Option(
+    "kind", str | None, None, "The machine's class, if this command creates it, or CLASS:VERSION."
+)
+
+commands: Final = Commands(Machine, opening=(_KIND,))
+app: Final = commands.app
+
+
+@commands.create
+async def call(machine: Machine, command: str, /, *arguments: ValueArgument) -> Answer:
+    """Run one of its commands, and print the result.
+
+    Parameters
+    ----------
+    command
+        The method's name.
+    arguments
+        Its arguments: JSON if they parse as JSON, else text.
+    """
+    value = await machine.call(command, *arguments)
+    return Answer({"name": machine.name, "value": value}, show(value))
+
+
+@commands.query
+async def ask(machine: Machine, query: str, /, *arguments: ValueArgument) -> Answer | None:
+    """Print the result of one of its queries.
+
+    Exit code 3: the machine does not exist.
+
+    Parameters
+    ----------
+    query
+        The method's name.
+    arguments
+        Its arguments: JSON if they parse as JSON, else text.
+    """
+    if not await machine.exists():
+        return None
+    value = await machine.ask(query, *arguments)
+    return Answer({"name": machine.name, "value": value}, show(value))
+
+
+declare_watch(commands, keyed=True, listed=False)

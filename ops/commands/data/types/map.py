@@ -1,0 +1,242 @@
+"""``quorate map``: the entries of a map."""
+
+from __future__ import annotations
+
+import math
+from typing import Annotated, Final
+
+from quorate.ops.cli.arguments import (
+    ABSENT,
+    Condition,
+    Flag,
+    KeyArgument,
+    Positive,
+    Revision,
+    Seconds,
+    ValueArgument,
+    Whole,
+    read_by,
+)
+from quorate.ops.cli.exits import CONDITION, DONE, NOT_FOUND
+from quorate.ops.cli.output import Answer, Row, Rows, first, met
+from quorate.ops.cli.values import parse_seconds, show, show_seconds
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.primitives.types.map.handle import Entry, Map
+
+commands: Final = Commands(Map, opening=SPREAD)
+app: Final = commands.app
+
+
+@commands.create
+async def put(
+    entries: Map, key: KeyArgument, value: ValueArgument, /, *, ttl: Seconds | None = None,
+    prev: Flag = False, if_absent: Annotated[Flag, Condition] = False,
+    if_revision: Annotated[Revision | None, Condition] = None,
+    if_value: Annotated[ValueArgument, Condition] = ABSENT,
+) -> Answer:
+    """Set the value of a key, and print its revision.
+
+    With a condition it prints nothing. Exit code 4: the condition is not met.
+
+    Parameters
+    ----------
+    key
+        The key.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    ttl
+        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
+    prev
+        Print the previous value, if any, instead of the revision.
+    if_absent
+        Only if the key does not exist.
+    if_revision
+        Only if the entry has this revision.
+    if_value
+        Only if the key has this value.
+    """
+    if if_absent:
+        return met({"key": key}, await entries.put_if_absent(key, value, ttl=ttl))
+    if if_revision is not None:
+        return met({"key": key}, await entries.replace(key, value, revision=if_revision, ttl=ttl))
+    if if_value is not ABSENT:
+        return met({"key": key}, await entries.compare_and_set(key, if_value, value, ttl=ttl))
+    if prev:
+        old = await entries.get_and_put(key, value, ttl=ttl)
+        if old is None:
+            return Answer({"key": key, "previous": None})
+        return Answer({"key": key, "previous": _parts(old)}, show(old.value))
+    revision = await entries.put(key, value, ttl=ttl)
+    return Answer({"key": key, "revision": revision}, str(revision))
+
+
+@commands.query
+async def get(entries: Map, key: KeyArgument, /) -> Answer | None:
+    """Print the value of a key.
+
+    -w json also prints its revisions and when it expires. Exit code 3: the key does not exist.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    entry = await entries.entry(key)
+    return None if entry is None else Answer({"key": key, **_parts(entry)}, show(entry.value))
+
+
+@commands.change
+async def remove(
+    entries: Map, key: KeyArgument, /, *, if_revision: Annotated[Revision | None, Condition] = None,
+    if_value: Annotated[ValueArgument, Condition] = ABSENT,
+) -> Answer:
+    """Remove a key.
+
+    Exit code 3: the key does not exist. 4: a condition is not met.
+
+    Parameters
+    ----------
+    key
+        The key.
+    if_revision
+        Only if the entry has this revision.
+    if_value
+        Only if the key has this value.
+    """
+    if if_value is ABSENT:
+        removed = await entries.remove(key, revision=if_revision)
+    else:
+        removed = await entries.remove(key, value=if_value)
+    conditional = if_revision is not None or if_value is not ABSENT
+    there = not removed and conditional and await entries.contains(key)
+    code = DONE if removed else CONDITION if there else NOT_FOUND
+    return Answer({"key": key, "removed": removed}, code=code)
+
+
+@commands.change
+async def pop(entries: Map, key: KeyArgument, /) -> Answer | None:
+    """Remove a key, and print its value.
+
+    Exit code 3: the key does not exist.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    value = await entries.pop(key, ABSENT)
+    return None if value is ABSENT else Answer({"key": key, "value": value}, show(value))
+
+
+@commands.query
+async def ttl(entries: Map, key: KeyArgument, /) -> Answer | None:
+    """Print how long it takes until a key expires, or "never".
+
+    Exit code 3: the key does not exist.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    left = await entries.ttl(key)
+    if left is None:
+        return None
+    if left == math.inf:
+        return Answer({"key": key, "ttl": None}, "never")
+    return Answer({"key": key, "ttl": left}, show_seconds(left))
+
+
+def _parse_ttl(text: str) -> float | None:
+    return None if text == "never" else parse_seconds(text)
+
+
+@commands.change
+async def set_ttl(
+    entries: Map, key: KeyArgument, ttl: Annotated[float | None, read_by(_parse_ttl, "DURATION")], /
+) -> Answer:
+    """Let a key expire later or earlier, and keep its value.
+
+    Exit code 3: the key does not exist.
+
+    Parameters
+    ----------
+    key
+        The key.
+    ttl
+        Expire after this long from now, in seconds or with a unit: 250ms, 2m, 1h, 7d; or never.
+    """
+    return met({"key": key}, await entries.set_ttl(key, ttl), as_="set", otherwise=NOT_FOUND)
+
+
+@commands.create
+async def increment(entries: Map, key: KeyArgument, number: Whole = 1, /) -> Answer:
+    """Add a number to the integer of a key, and print the sum.
+
+    A key that does not exist counts as 0.
+
+    Parameters
+    ----------
+    key
+        The key.
+    number
+        The number to add, 1 by default; it may be negative.
+    """
+    value = await entries.increment(key, number)
+    return Answer({"key": key, "value": value}, str(value))
+
+
+@commands.create
+async def add_once(entries: Map, key: KeyArgument, member: str, /, *, ttl: Seconds | None = None) -> Answer:
+    """Count a member in the integer of a key, unless it was counted before, and print the count.
+
+    Parameters
+    ----------
+    key
+        The key.
+    member
+        A text, such as the name of a part of a job.
+    ttl
+        If the member is new, the key expires after this long.
+    """
+    added = await entries.add_once(key, member, ttl=ttl)
+    return Answer({"key": key, "count": added.count, "is_new": added.is_new}, str(added.count))
+
+
+@commands.wait
+async def wait_for(entries: Map, key: KeyArgument, /) -> Answer:
+    """Wait until a key exists, and print its value.
+
+    The wait has no time limit unless --timeout sets one.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    value = (await entries.wait_for([key]))[key]
+    return Answer({"key": key, "value": value}, show(value))
+
+
+@commands.query
+async def items(entries: Map, /, *, limit: Positive | None = None) -> Rows:
+    """List all entries.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many.
+    """
+    rows = ({"key": key, "value": value} async for key, value in first(entries.items(), limit))
+    return Rows(("key", "value"), rows)
+
+
+declare_contents(commands, "entries")
+declare_watch(commands, keyed=True)
+
+
+def _parts(entry: Entry) -> Row:
+    return {
+        "value": entry.value, "revision": entry.revision, "created": entry.created, "expires": entry.expires
+    }

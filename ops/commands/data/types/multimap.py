@@ -1,0 +1,126 @@
+"""``quorate multimap``: several values for each key."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import KeyArgument, Positive, ValueArgument
+from quorate.ops.cli.exits import DONE, NOT_FOUND
+from quorate.ops.cli.output import Answer, Rows, first, met
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.primitives.types.multimap.handle import Multimap
+
+commands: Final = Commands(Multimap, opening=SPREAD)
+app: Final = commands.app
+
+
+@commands.create
+async def put(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
+    """Add values to a key, and print how many are new to it.
+
+    Parameters
+    ----------
+    key
+        The key.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    more
+        More values.
+    """
+    count = await of.put_many([(key, one) for one in (value, *more)])
+    return Answer({"key": key, "added": count}, str(count))
+
+
+@commands.query
+async def get(of: Multimap, key: KeyArgument, /, *, limit: Positive | None = None) -> Rows:
+    """List the values of a key, in the order in which they were put.
+
+    Parameters
+    ----------
+    key
+        The key.
+    limit
+        Print at most this many.
+    """
+    return Rows(("value",), ({"value": value} async for value in first(of.values(key), limit)))
+
+
+@commands.query
+async def contains(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> Answer:
+    """Exit with code 0 if a key has a value, or 3 if not.
+
+    Parameters
+    ----------
+    key
+        The key.
+    value
+        JSON if it parses as JSON, else text.
+    """
+    return met({"key": key}, await of.contains(key, value), as_="contains", otherwise=NOT_FOUND)
+
+
+@commands.create
+async def replace(of: Multimap, key: KeyArgument, value: ValueArgument, /, *more: ValueArgument) -> Answer:
+    """Replace all values of a key, and print how many it had.
+
+    Parameters
+    ----------
+    key
+        The key.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    more
+        More values.
+    """
+    count = await of.replace_values(key, (value, *more))
+    return Answer({"key": key, "replaced": count}, str(count))
+
+
+@commands.change
+async def remove(of: Multimap, key: KeyArgument, value: ValueArgument, /) -> Answer:
+    """Remove a value from a key.
+
+    Exit code 3: the key does not have it.
+
+    Parameters
+    ----------
+    key
+        The key.
+    value
+        JSON if it parses as JSON, else text.
+    """
+    removed = await of.remove(key, value)
+    return Answer({"key": key, "removed": removed}, code=DONE if removed else NOT_FOUND)
+
+
+@commands.change
+async def remove_all(of: Multimap, key: KeyArgument, /) -> Answer:
+    """Remove all values of a key, and print how many it had.
+
+    Exit code 3: it had none.
+
+    Parameters
+    ----------
+    key
+        The key.
+    """
+    count = await of.remove_all(key)
+    return Answer({"key": key, "removed": count}, str(count), DONE if count else NOT_FOUND)
+
+
+@commands.query
+async def items(of: Multimap, /, *, limit: Positive | None = None) -> Rows:
+    """List all keys with their values, one line for each value.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many.
+    """
+    rows = ({"key": key, "value": value} async for key, value in first(of.items(), limit))
+    return Rows(("key", "value"), rows)
+
+
+declare_contents(commands, "values")
+declare_watch(commands, keyed=True, always_previous=True)

@@ -1,0 +1,88 @@
+"""``quorate queue``: elements in order, each for one consumer."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import ABSENT, Positive, ValueArgument
+from quorate.ops.cli.exits import CONDITION, Failure, one_line
+from quorate.ops.cli.output import Answer, Rows, first
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import Commands, Option, declare_contents
+from quorate.primitives.types.queue.handle import Queue, QueueFull
+
+_CAPACITY: Final = Option(
+    "capacity", Positive | None, None,
+    "Most elements the queue may hold, if this command creates it; an existing one must have the same.",
+)
+
+commands: Final = Commands(Queue, opening=(_CAPACITY,))
+app: Final = commands.app
+
+
+@commands.create
+async def offer(queue: Queue, value: ValueArgument, /, *more: ValueArgument) -> Answer:
+    """Add elements at the end.
+
+    Exit code 4: the queue is full.
+
+    Parameters
+    ----------
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    more
+        More elements.
+    """
+    try:
+        await queue.offer_many([value, *more])
+    except QueueFull as full:
+        raise Failure(one_line(full), CONDITION) from None
+    return Answer({"name": queue.name, "offered": 1 + len(more)})
+
+
+@commands.change
+async def poll(queue: Queue) -> Answer | None:
+    """Remove the first element, and print it.
+
+    Exit code 3: the queue is empty.
+    """
+    return _element(queue, await queue.poll(ABSENT))
+
+
+@commands.wait
+async def take(queue: Queue) -> Answer | None:
+    """Remove the first element, and print it; wait for one if the queue is empty.
+
+    The wait has no time limit unless --timeout sets one. Exit code 4: the time limit passed.
+    """
+    return _element(queue, await queue.take())
+
+
+@commands.query
+async def peek(queue: Queue) -> Answer | None:
+    """Print the first element without removing it.
+
+    Exit code 3: the queue is empty.
+    """
+    return _element(queue, await queue.peek(ABSENT))
+
+
+@commands.query
+async def items(queue: Queue, /, *, limit: Positive | None = None) -> Rows:
+    """List all elements in order, without removing them.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many.
+    """
+    return Rows(("value",), ({"value": one} async for one in first(queue.elements(), limit)))
+
+
+declare_contents(commands, "elements")
+declare_watch(commands)
+
+
+def _element(queue: Queue, value: Any) -> Answer | None:
+    return None if value is ABSENT else Answer({"name": queue.name, "value": value}, show(value))

@@ -1,0 +1,102 @@
+"""``quorate semaphore``: run a command while holding permits, and show or change their number."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds
+from quorate.ops.cli.common import NAMING, Naming
+from quorate.ops.cli.exits import UsageError
+from quorate.ops.cli.output import Answer, Rows, first
+from quorate.ops.commands.data.typed import Commands, usage_errors
+from quorate.ops.jobs.child import GRACE_S
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, holding, run_holding
+from quorate.primitives.types.semaphore.handle import Permit, Semaphore
+from quorate.router.client.client import Client
+
+commands: Final = Commands(Semaphore)
+app: Final = commands.app
+
+
+@app.command
+def run(
+    name: str, /, *command: CommandLine, permits: Positive | None = None, count: Positive = 1,
+    no_wait: Flag = False, session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S,
+    common: Naming = NAMING,
+) -> int:
+    """Take a permit, run COMMAND, and release the permit.
+
+    Example: quorate semaphore run downloads --permits 4 -- wget https://example.org/file
+
+    COMMAND has QUORATE_FENCING_TOKEN, QUORATE_NAME and QUORATE_SESSION in its environment, and receives the
+    signals that are sent to quorate. If the permit is lost while COMMAND runs, COMMAND gets TERM, and KILL
+    after the grace period.
+
+    The wait for a permit has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4
+    if no permit was obtained, or 8 if it was lost.
+
+    Parameters
+    ----------
+    name
+        The semaphore's name; it is created if it does not exist.
+    command
+        The command to run, after --.
+    permits
+        Number of all permits, 1 by default, if this command creates the semaphore; an existing one must have
+        been created with the same.
+    count
+        How many permits to take.
+    no_wait
+        Give up at once if too few permits are free.
+    session_timeout
+        If this computer fails, others get the permit after this long.
+    grace
+        Time from TERM to KILL if the permit is lost.
+    """
+    name = common.full_name(name)
+    if not command:
+        raise UsageError("COMMAND is missing; usage: quorate semaphore run NAME -- COMMAND ...")
+
+    async def ask(client: Client) -> Permit | None:
+        with usage_errors():
+            semaphore = client.semaphore(name, permits=permits)
+            return await (semaphore.try_acquire(count) if no_wait else semaphore.acquire(count))
+
+    return run_holding(
+        "permit of", name, command, holding(ask), common, session_timeout=session_timeout, grace=grace
+    )
+
+
+@commands.query
+async def show(semaphore: Semaphore) -> Answer:
+    """Print the number of permits, of free ones, and of waiting calls."""
+    found = await semaphore.counts()
+    record = {"permits": found.limit, "available": found.available, "waiting": found.waiting}
+    return Answer({"name": semaphore.name, **record}, parts=True)
+
+
+@commands.query
+async def holders(semaphore: Semaphore, /, *, limit: Positive | None = None) -> Rows:
+    """List who holds permits: session, fencing token and number of permits.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many.
+    """
+    rows = ({"session": one.session, "token": one.token, "permits": one.count}
+            async for one in first(semaphore.holders(), limit))
+    return Rows(("session", "token", "permits"), rows)
+
+
+@commands.change
+async def resize(semaphore: Semaphore, permits: Positive, /) -> Answer:
+    """Set the number of all permits. Those that are held stay held.
+
+    Parameters
+    ----------
+    permits
+        Their number.
+    """
+    await semaphore.resize(permits)
+    return Answer({"name": semaphore.name, "permits": permits})

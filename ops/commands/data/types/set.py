@@ -1,0 +1,80 @@
+"""``quorate set``: distinct elements."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import ElementArgument, Positive, Seconds
+from quorate.ops.cli.exits import DONE, NOT_FOUND
+from quorate.ops.cli.output import Answer, Rows, first, met
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import SPREAD, Commands, declare_contents
+from quorate.primitives.types.set.handle import Set
+
+commands: Final = Commands(Set, opening=SPREAD)
+app: Final = commands.app
+
+
+@commands.create
+async def add(
+    elements: Set, element: ElementArgument, /, *more: ElementArgument, ttl: Seconds | None = None
+) -> Answer:
+    """Add elements, and print how many are new to the set.
+
+    Parameters
+    ----------
+    element
+        Text, unless --key-as gives another type; - reads standard input, @FILE reads a file.
+    more
+        More elements.
+    ttl
+        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
+    """
+    count = await elements.add_all([element, *more], ttl=ttl)
+    return Answer({"name": elements.name, "added": count}, str(count))
+
+
+@commands.change
+async def remove(elements: Set, element: ElementArgument, /, *more: ElementArgument) -> Answer:
+    """Remove elements, and print how many the set had.
+
+    Exit code 3: it had none of them.
+
+    Parameters
+    ----------
+    element
+        Text, unless --key-as gives another type.
+    more
+        More elements.
+    """
+    count = await elements.discard_all([element, *more])
+    return Answer({"name": elements.name, "removed": count}, str(count), DONE if count else NOT_FOUND)
+
+
+@commands.query
+async def contains(elements: Set, element: ElementArgument, /) -> Answer:
+    """Exit with code 0 if the set has an element, or 3 if not.
+
+    Parameters
+    ----------
+    element
+        Text, unless --key-as gives another type.
+    """
+    there = await elements.contains(element)
+    return met({"name": elements.name}, there, as_="contains", otherwise=NOT_FOUND)
+
+
+@commands.query
+async def items(elements: Set, /, *, limit: Positive | None = None) -> Rows:
+    """List all elements.
+
+    Parameters
+    ----------
+    limit
+        Print at most this many.
+    """
+    return Rows(("element",), ({"element": one} async for one in first(elements.elements(), limit)))
+
+
+declare_contents(commands, "elements")
+declare_watch(commands, keyed=True)

@@ -1,0 +1,66 @@
+"""``quorate sorted-map``: the entries of a map, in the order of their keys."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import KeyArgument, Seconds, ValueArgument
+from quorate.ops.cli.output import Answer, Row
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.sorting import TOGETHER, declare_order
+from quorate.ops.commands.data.typed import Commands, declare_contents
+from quorate.ops.commands.data.types.map import (
+    add_once,
+    get,
+    increment,
+    pop,
+    put,
+    remove,
+    set_ttl,
+    ttl,
+    wait_for,
+)
+from quorate.primitives.types.sorted_map.handle import SortedMap
+
+commands: Final = Commands(SortedMap, opening=TOGETHER)
+app: Final = commands.app
+
+
+def _shown(item: tuple[Any, Any]) -> Row:
+    return {"key": item[0], "value": item[1]}
+
+
+commands.create(put)
+commands.query(get)
+commands.change(remove)
+commands.create(increment)
+commands.change(pop)
+commands.change(set_ttl)
+commands.query(ttl)
+commands.create(add_once)
+commands.wait(wait_for)
+
+
+@commands.create
+async def append(
+    entries: SortedMap, prefix: KeyArgument, value: ValueArgument, /, *, ttl: Seconds | None = None
+) -> Answer:
+    """Add a value under a new key, and print the key.
+
+    Parameters
+    ----------
+    prefix
+        The beginning of the key. A number follows it that only grows.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    ttl
+        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
+    """
+    key = await entries.append(prefix, value, ttl=ttl)  # type: ignore[arg-type]  # raises TypeError for ints
+    return Answer({"key": key}, show(key))
+
+
+declare_order(commands, "entries", _shown)
+declare_contents(commands, "entries")
+declare_watch(commands, keyed=True)

@@ -1,0 +1,46 @@
+"""``quorate sorted-set``: distinct elements in order."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import KeyArgument, Seconds
+from quorate.ops.cli.output import Answer, Row
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.sorting import TOGETHER, declare_order
+from quorate.ops.commands.data.typed import Commands, declare_contents
+from quorate.ops.commands.data.types.set import add, contains, remove
+from quorate.primitives.types.sorted_set.handle import SortedSet
+
+commands: Final = Commands(SortedSet, opening=TOGETHER)
+app: Final = commands.app
+
+
+def _shown(element: Any) -> Row:
+    return {"element": element}
+
+
+commands.create(add)
+commands.change(remove)
+commands.query(contains)
+
+
+@commands.create
+async def append(elements: SortedSet, prefix: KeyArgument, /, *, ttl: Seconds | None = None) -> Answer:
+    """Add a new element, and print it.
+
+    Parameters
+    ----------
+    prefix
+        The beginning of the element. A number follows it that only grows.
+    ttl
+        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
+    """
+    element = await elements.append(prefix, ttl=ttl)  # type: ignore[arg-type]  # raises TypeError for ints
+    return Answer({"element": element}, show(element))
+
+
+declare_order(commands, "elements", _shown)
+declare_contents(commands, "elements")
+declare_watch(commands, keyed=True)

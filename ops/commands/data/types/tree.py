@@ -1,0 +1,148 @@
+"""``quorate tree``: nodes by path."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from quorate.ops.cli.arguments import Condition, Flag, Positive, Revision, ValueArgument
+from quorate.ops.cli.exits import CONDITION, NOT_FOUND
+from quorate.ops.cli.output import Answer, Rows, first, met
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import Commands, declare_contents
+from quorate.primitives.types.tree.handle import Tree
+
+commands: Final = Commands(Tree)
+app: Final = commands.app
+
+
+@commands.create
+async def create(
+    tree: Tree, path: str, value: ValueArgument = None, /, *, recursive: Flag = False,
+    sequential: Flag = False,
+) -> Answer:
+    """Create a node, and print its path.
+
+    Exit code 4: it exists.
+
+    Parameters
+    ----------
+    path
+        The node, with a slash before each name: /config/db.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file. Default: null.
+    recursive
+        Also create the nodes above that are missing.
+    sequential
+        Add a number to the path that only grows.
+    """
+    made = await tree.create(path, value, recursive=recursive, sequential=sequential)
+    return Answer({"path": path, "created": made}, made, code=CONDITION if made is None else 0)
+
+
+@commands.query
+async def get(tree: Tree, path: str, /) -> Answer | None:
+    """Print the value of a node.
+
+    Exit code 3: there is no such node.
+
+    Parameters
+    ----------
+    path
+        The node.
+    """
+    entry = await tree.entry(path)
+    if entry is None:
+        return None
+    record = {"path": path, "value": entry.value, "revision": entry.revision, "created": entry.created}
+    return Answer(record, show(entry.value))
+
+
+@commands.change
+async def set_(
+    tree: Tree, path: str, value: ValueArgument, /, *,
+    if_revision: Annotated[Revision | None, Condition] = None,
+) -> Answer:
+    """Set the value of an existing node, and print its revision.
+
+    Exit code 4: there is no such node, or it has another revision.
+
+    Parameters
+    ----------
+    path
+        The node.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    if_revision
+        Only if the node's value has this revision.
+    """
+    revision = await tree.set(path, value, revision=if_revision)
+    shown = None if revision is None else str(revision)
+    return Answer({"path": path, "revision": revision}, shown, code=CONDITION if revision is None else 0)
+
+
+@commands.create
+async def put(tree: Tree, path: str, value: ValueArgument, /, *, recursive: Flag = False) -> Answer:
+    """Set the value of a node, or create the node, and print the value's revision.
+
+    Parameters
+    ----------
+    path
+        The node.
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    recursive
+        Also create the nodes above that are missing.
+    """
+    revision = await tree.put(path, value, recursive=recursive)
+    return Answer({"path": path, "revision": revision}, str(revision))
+
+
+@commands.change
+async def remove(tree: Tree, path: str, /, *, recursive: Flag = False) -> Answer:
+    """Remove a node.
+
+    Exit code 3: there is no such node.
+
+    Parameters
+    ----------
+    path
+        The node.
+    recursive
+        Also remove all nodes below.
+    """
+    done = await tree.remove(path, recursive=recursive)
+    return met({"path": path}, done, as_="removed", otherwise=NOT_FOUND)
+
+
+@commands.query
+async def children(tree: Tree, path: str = "/", /, *, limit: Positive | None = None) -> Rows:
+    """List the names right below a node.
+
+    Parameters
+    ----------
+    path
+        The node.
+    limit
+        Print at most this many.
+    """
+    return Rows(("name",), ({"name": name} async for name in first(tree.children(path), limit)))
+
+
+@commands.query
+async def items(tree: Tree, path: str = "/", /, *, limit: Positive | None = None) -> Rows:
+    """List a node and all nodes below it, with their values.
+
+    Parameters
+    ----------
+    path
+        The node.
+    limit
+        Print at most this many.
+    """
+    rows = ({"path": at, "value": value} async for at, value in first(tree.nodes(path), limit))
+    return Rows(("path", "value"), rows)
+
+
+declare_contents(commands, "nodes")
+declare_watch(commands, has_paths=True)

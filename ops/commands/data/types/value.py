@@ -1,0 +1,100 @@
+"""``quorate value``: a single value."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from quorate.ops.cli.arguments import ABSENT, Condition, Revision, Seconds, ValueArgument
+from quorate.ops.cli.exits import CONDITION, NOT_FOUND
+from quorate.ops.cli.output import Answer, met
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import Commands
+from quorate.primitives.types.value.handle import Value
+
+commands: Final = Commands(Value)
+app: Final = commands.app
+
+
+@commands.query
+async def get(value: Value) -> Answer | None:
+    """Print the value.
+
+    -w json also prints its revisions and when it expires. Exit code 3: it is unset.
+    """
+    entry = await value.entry()
+    if entry is None:
+        return None
+    record = {
+        "name": value.name, "value": entry.value, "revision": entry.revision, "created": entry.created,
+        "expires": entry.expires,
+    }
+    return Answer(record, show(entry.value))
+
+
+@commands.change
+async def set_(
+    cell: Value, value: ValueArgument, /, *, ttl: Seconds | None = None,
+    if_revision: Annotated[Revision | None, Condition] = None,
+    if_value: Annotated[ValueArgument, Condition] = ABSENT,
+) -> Answer:
+    """Set the value, and print its revision.
+
+    With a condition it prints nothing. Exit code 4: the condition is not met.
+
+    Parameters
+    ----------
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    ttl
+        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
+    if_revision
+        Only if the value has this revision; 0 means unset.
+    if_value
+        Only if it is this value; null also means unset.
+    """
+    if if_revision is not None:
+        return met({"name": cell.name}, await cell.replace(value, revision=if_revision, ttl=ttl))
+    if if_value is not ABSENT:
+        return met({"name": cell.name}, await cell.compare_and_set(if_value, value, ttl=ttl))
+    revision = await cell.set(value, ttl=ttl)
+    return Answer({"name": cell.name, "revision": revision}, str(revision))
+
+
+@commands.change
+async def cas(
+    value: Value, old: ValueArgument, new: ValueArgument, /, *, ttl: Seconds | None = None
+) -> Answer:
+    """Compare and set: set the value to NEW if it equals OLD.
+
+    Exit code 4: it does not.
+
+    Parameters
+    ----------
+    old
+        The expected value; null also means unset.
+    new
+        The new value.
+    ttl
+        Expire after this long, in seconds or with a unit: 250ms, 2m, 1h, 7d.
+    """
+    return met({"name": value.name}, await value.compare_and_set(old, new, ttl=ttl))
+
+
+@commands.change
+async def unset(value: Value, /, *, if_revision: Revision | None = None) -> Answer:
+    """Unset the value.
+
+    Exit code 3: it was unset. 4: it has another revision.
+
+    Parameters
+    ----------
+    if_revision
+        Only if the value has this revision.
+    """
+    done = await value.unset(revision=if_revision)
+    there = not done and if_revision is not None and await value.entry() is not None
+    return met({"name": value.name}, done, otherwise=CONDITION if there else NOT_FOUND)
+
+
+declare_watch(commands)

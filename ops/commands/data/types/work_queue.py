@@ -1,0 +1,222 @@
+"""``quorate work-queue``: tasks that workers complete."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import asdict
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import CommandLine, Flag, Positive, Seconds, ValueArgument, Whole
+from quorate.ops.cli.common import NAMING, Naming
+from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.cli.output import Answer, Rows, first
+from quorate.ops.cli.values import show
+from quorate.ops.commands.data.following import declare_watch
+from quorate.ops.commands.data.typed import Commands, Option, declare_size
+from quorate.ops.jobs.child import GRACE_S
+from quorate.ops.jobs.holder import SESSION_TIMEOUT_S, Job, run_holding
+from quorate.primitives.types.work_queue.handle import Task, WorkQueue
+from quorate.router.client.client import Client
+
+_ATTEMPTS: Final = Option(
+    "attempts", Positive | None, None,
+    "Most attempts of a task, if this command creates the queue; an existing one must have the same.",
+)
+_COLUMNS: Final = ("id", "state", "priority", "attempts", "value")
+_DEAD_COLUMNS: Final = (*_COLUMNS, "reason")
+
+commands: Final = Commands(WorkQueue, opening=(_ATTEMPTS,))
+app: Final = commands.app
+
+
+@commands.create
+async def submit(
+    queue: WorkQueue, value: ValueArgument, /, *more: ValueArgument, priority: Whole = 0,
+    delay: Seconds = 0.0, ttl: Seconds | None = None,
+) -> Answer:
+    """Add tasks, and print the id of the first one; the ids of the others follow it.
+
+    Parameters
+    ----------
+    value
+        JSON if it parses as JSON, else text; - reads standard input, @FILE reads a file.
+    more
+        More tasks.
+    priority
+        Workers get tasks with a higher priority first.
+    delay
+        Workers get the tasks after this time.
+    ttl
+        Remove the tasks if they still wait for a worker after this time.
+    """
+    ids = await queue.submit_many([value, *more], priority=priority, delay=delay, ttl=ttl)
+    return Answer({"name": queue.name, "id": ids[0], "submitted": len(ids)}, str(ids[0]))
+
+
+_VARIABLE_BYTES_MAX: Final = 100_000
+"""Linux gives a program no variable of more than 128 KiB."""
+
+
+@app.command
+def run(
+    name: str, /, *command: CommandLine, retry_in: Seconds = 1.0,
+    session_timeout: Seconds = SESSION_TIMEOUT_S, grace: Seconds = GRACE_S, common: Naming = NAMING,
+) -> int:
+    """Take a task, and run COMMAND with it.
+
+    Example: quorate work-queue run thumbnails -- sh -c 'convert "$QUORATE_TASK" -resize 200 small.png'
+
+    If COMMAND exits with code 0, the task is completed, else it is tried again later. If this computer fails,
+    or a signal such as TERM ends COMMAND, another worker gets the task. A worker that never ends calls this
+    command in a loop.
+
+    COMMAND has the task in QUORATE_TASK, as text or JSON, and QUORATE_TASK_ID, QUORATE_ATTEMPT,
+    QUORATE_FENCING_TOKEN, QUORATE_NAME and QUORATE_SESSION. It receives the signals that are sent to quorate.
+    If the task is lost while COMMAND runs, COMMAND gets TERM, and KILL after the grace period.
+
+    The wait for a task has no time limit unless --timeout sets one. The exit code is that of COMMAND, or 4
+    if there was no task, or 8 if it was lost.
+
+    Parameters
+    ----------
+    name
+        The work queue's name; it is created if it does not exist.
+    command
+        The command to run, after --.
+    retry_in
+        Time until the task is tried again if COMMAND fails.
+    session_timeout
+        If this computer fails, another worker gets the task after this long.
+    grace
+        Time from TERM to KILL if the task is lost.
+    """
+    name = common.full_name(name)
+    if not command:
+        raise UsageError("COMMAND is missing; usage: quorate work-queue run NAME -- COMMAND ...")
+    job = Job()
+
+    @asynccontextmanager
+    async def hold(client: Client) -> AsyncIterator[int | None]:
+        async with await client.work_queue(name).take(retry_in=retry_in) as task:
+            job.environment = _environment(task)
+            yield task.token
+            if job.code and job.is_stopped:
+                await task.release()
+            elif job.is_killed:  # Perhaps for lack of memory, by the task's own fault. So it is counted.
+                task.abandon()
+            elif job.code:
+                await task.fail(retry_in)
+
+    return run_holding(
+        "task of", name, command, hold, common, session_timeout=session_timeout, grace=grace, job=job
+    )
+
+
+def _environment(task: Task) -> dict[str, str]:
+    """The variables that tell a command its task. Raises Failure if they cannot."""
+    text = show(task.value)
+    if "\0" in text or len(text.encode()) > _VARIABLE_BYTES_MAX:
+        raise Failure(f"task {task.id} does not fit into a variable: it has more than 100 kB, or a zero byte")
+    return {"QUORATE_TASK": text, "QUORATE_TASK_ID": str(task.id), "QUORATE_ATTEMPT": str(task.attempt)}
+
+
+@commands.query
+async def stats(queue: WorkQueue) -> Answer:
+    """Print the numbers of tasks by state, and of waiting workers."""
+    return Answer({"name": queue.name, **asdict(await queue.stats())}, parts=True)
+
+
+@commands.query
+async def items(queue: WorkQueue, /, *, dead: Flag = False, limit: Positive | None = None) -> Rows:
+    """List the tasks by id, with their states.
+
+    Parameters
+    ----------
+    dead
+        Only dead letters: tasks that are not tried any more, with the reason.
+    limit
+        Print at most this many.
+    """
+    found = queue.dead_letters() if dead else queue.tasks()
+    return Rows(_DEAD_COLUMNS if dead else _COLUMNS, _rows(first(found, limit)))
+
+
+async def _rows(found: AsyncIterator[Any]) -> AsyncIterator[dict[str, Any]]:
+    async for task in found:
+        yield {name: getattr(task, name) for name in _DEAD_COLUMNS}
+
+
+@commands.change
+async def retry(queue: WorkQueue, id: Whole, /) -> Answer | None:
+    """Have a dead letter or a delayed task tried at once.
+
+    Exit code 3: there is no such task, or it is neither.
+
+    Parameters
+    ----------
+    id
+        The task's id.
+    """
+    return Answer({"name": queue.name, "id": id, "retried": True}) if await queue.retry(id) else None
+
+
+@commands.change
+async def remove(queue: WorkQueue, id: Whole, /) -> Answer | None:
+    """Remove a task in any state.
+
+    Exit code 3: there is no such task.
+
+    Parameters
+    ----------
+    id
+        The task's id.
+    """
+    return Answer({"name": queue.name, "id": id, "removed": True}) if await queue.remove(id) else None
+
+
+@commands.change
+async def clear(queue: WorkQueue, /, *, waiting_only: Flag = False) -> Answer:
+    """Remove all tasks.
+
+    Parameters
+    ----------
+    waiting_only
+        Leave dead letters and the tasks that workers have, and print the number of the others.
+    """
+    removed = await queue.clear(waiting_only=waiting_only)
+    if removed is None:
+        return Answer({"name": queue.name, "cleared": True})
+    return Answer({"name": queue.name, "removed": removed}, str(removed))
+
+
+@commands.create
+async def set_limits(
+    queue: WorkQueue, /, *, rate: Positive | None = None, per: Seconds = 1.0, burst: Positive | None = None,
+    running: Whole | None = None,
+) -> Answer:
+    """Limit what all workers together get. A limit that is left out is removed.
+
+    Parameters
+    ----------
+    rate
+        This many tasks start in the time of --per, at even intervals.
+    per
+        The time to which --rate refers.
+    burst
+        This many tasks may start together after a pause.
+    running
+        Workers have at most this many tasks at once; 0 pauses the queue.
+    """
+    await queue.set_limits(rate=rate, per=per, burst=burst, running=running)
+    return Answer({"name": queue.name, "rate": rate, "per": per, "burst": burst, "running": running})
+
+
+@commands.query
+async def limits(queue: WorkQueue) -> Answer:
+    """Print the limits on the rate of tasks, and on how many run at once."""
+    return Answer({"name": queue.name, **asdict(await queue.limits())}, parts=True)
+
+
+declare_size(commands, "tasks")
+declare_watch(commands)

@@ -1,0 +1,1 @@
+"""Commands for certificates, users and their rights."""

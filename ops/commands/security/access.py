@@ -1,0 +1,99 @@
+"""``quorate access``: access control as a whole."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+import trio
+
+from quorate.ops.cli.arguments import Directory
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import DONE, Failure, notice
+from quorate.ops.cli.output import Answer, write_line, write_result
+from quorate.ops.cli.program import App
+from quorate.ops.commands.cluster.survey import Survey
+
+app: Final = App("access", help="Access control: switch it on or off, get back in.")
+
+
+@app.command
+async def show(*, common: Common = DEFAULTS) -> int:
+    """Print whether access control is on, who you are, and which clients have no user.
+
+    Look at without_user before you switch access control on, which cuts those clients off. It has the
+    addresses of clients without a valid token or a user's certificate, and their number of connections.
+    unknown_names has the names in their certificates: create users for those that you know.
+    """
+    async with reading(common) as client:
+        access = await administer(client, "access")
+        survey = Survey(client, common.identity())
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(survey.run)
+            nodes, answers = await survey.ask(common.limit_s / 2)
+            nursery.cancel_scope.cancel()
+    strangers: Counter[str] = Counter()
+    names: Counter[str] = Counter()
+    for status in answers.values():
+        strangers.update(status.get("without_user", {}))
+        names.update(status.get("unknown_names", {}))
+    missing = [node["name"] for node in nodes if node["node"] not in answers]
+    if missing:
+        notice(f"{', '.join(missing)} did not answer")
+    return await write_result(common.write, Answer({
+        "on": access["on"], "you": access["you"] or None, "users": len(access["users"]),
+        "without_user": dict(strangers), "unknown_names": dict(names),
+    }, parts=True))
+
+
+@app.command
+async def on(*, common: Common = DEFAULTS) -> int:
+    """Refuse clients without a user from now on, and what users have no right for.
+
+    Run it as a user with the role admin, so that you do not lock yourself out.
+    """
+    return await _switch(common, True)
+
+
+@app.command
+async def off(*, common: Common = DEFAULTS) -> int:
+    """Permit everything to every client again. Users, roles and tokens stay."""
+    return await _switch(common, False)
+
+
+@app.command
+def recover(directory: Directory, /) -> int:
+    """Make an administrator's token on a node's computer, if nobody can get in any more.
+
+    Run it as the user of the node, or as root. It needs no connection: the node finds the token in its data
+    directory within a second, or when it starts, and then tells the cluster. Revoke it when it has served.
+
+    Parameters
+    ----------
+    directory
+        The data directory of a node of the cluster.
+    """
+    from quorate.ops.nodes.new_tokens import new_token
+    from quorate.shards.node.way_back import USER, leave_token
+    from quorate.shards.store.directory import DirectoryRefused, node_of
+
+    text, token = new_token(USER, "made by `quorate access recover`")
+    try:
+        node_of(directory)
+        leave_token(directory, token)
+    except DirectoryRefused as error:
+        raise Failure(str(error)) from None
+    except OSError as error:
+        raise Failure(f"cannot write to {directory}: {(error.strerror or str(error)).lower()}") from None
+    notice("the token works within seconds if the node runs, else once it has started")
+    write_line(text)
+    return DONE
+
+
+async def _switch(common: Common, wanted: bool) -> int:
+    async with changing(common) as client:
+        answer = await administer(client, "access-switch", wanted)
+        saves = wanted and common.credentials() is None and (await client.status()).get("backup") is not None
+    if saves:  # With TLS, a node shows its certificate.
+        notice("scheduled backups need an administrator's token now: set QUORATE_TOKEN_FILE for each node")
+    return await write_result(common.write, Answer(answer))

@@ -1,0 +1,148 @@
+"""``quorate cert``: creates the certificates of a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+from quorate.ops.cli.arguments import GLOBAL, Flag, Whole
+from quorate.ops.cli.exits import DONE, UsageError
+from quorate.ops.cli.output import Format, write_record
+from quorate.ops.cli.program import App, Parameter
+
+if TYPE_CHECKING:
+    from quorate.ops.nodes.issuing import Issued
+
+app: Final = App("cert", help="Create certificates for TLS: a CA, nodes, clients; and revoke them.")
+
+DIRECTORY: Final = Path("certs")
+CA_DAYS: Final = 3650
+DAYS: Final = 1825
+_DAYS_MAX: Final = 36_500
+Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
+Folder = Annotated[Path, Parameter(name="--dir", metavar="DIR")]
+
+
+@app.command
+def ca(
+    *, directory: Folder = DIRECTORY, days: Whole = CA_DAYS, force: Flag = False, write: Written = "table"
+) -> int:
+    """Create a CA, which signs the certificates of nodes and clients.
+
+    Nodes and clients need its ca.crt, and clients of etcd its ca-certificates-only.pem. Keep ca.key to
+    yourself: whoever has it can become a node.
+
+    Parameters
+    ----------
+    directory
+        Directory for these files, created if it does not exist.
+    days
+        How long it is valid.
+    force
+        Replace an existing CA. Nodes and clients then need new certificates.
+    write
+        Output format.
+    """
+    from quorate.ops.nodes.issuing import create_ca
+
+    return _show(write, create_ca(directory, _checked(days), force=force))
+
+
+@app.command
+def node(
+    name: str, /, *, host: Annotated[Sequence[str], Parameter(metavar="HOST", read=str, repeats=True)] = (),
+    directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False, write: Written = "table",
+) -> int:
+    """Create the certificate and the key of a node.
+
+    Parameters
+    ----------
+    name
+        The node's name.
+    host
+        Host name or IP address at which clients and other nodes reach the node. A port is ignored. May be
+        repeated. The certificate also names localhost, 127.0.0.1 and ::1.
+    directory
+        Directory with the CA, and for NAME.crt and NAME.key.
+    days
+        How long it is valid.
+    force
+        Replace existing files. Running nodes read them again.
+    write
+        Output format.
+    """
+    from quorate.ops.nodes.issuing import create_node
+
+    return _show(write, create_node(directory, name, tuple(host), _checked(days), force=force))
+
+
+@app.command
+def client(
+    name: str, /, *, directory: Folder = DIRECTORY, days: Whole = DAYS, force: Flag = False,
+    write: Written = "table",
+) -> int:
+    """Create the certificate and the key of a client. Nodes refuse it at their peer port.
+
+    Parameters
+    ----------
+    name
+        Who uses it: a person or a program.
+    directory
+        Directory with the CA, and for NAME.crt and NAME.key.
+    days
+        How long it is valid.
+    force
+        Replace existing files. Running clients read them again when they connect.
+    write
+        Output format.
+    """
+    from quorate.ops.nodes.issuing import create_client
+
+    return _show(write, create_client(directory, name, _checked(days), force=force))
+
+
+@app.command
+def revoke(name: str, /, *, directory: Folder = DIRECTORY, write: Written = "table") -> int:
+    """Revoke the certificate of a node or a client, which was lost or stolen.
+
+    This adds it to a list in ca.crt. Copy that file to all nodes: within two seconds they refuse the
+    certificate, and close its connections. Only then create another one, with --force.
+
+    Clients of etcd cannot read the list. The file ca-certificates-only.pem does not have it.
+
+    Parameters
+    ----------
+    name
+        Whose certificate it is, as in NAME.crt.
+    directory
+        Directory with the CA and the certificate.
+    write
+        Output format.
+    """
+    from quorate.ops.nodes.issuing import CERTIFICATES_ONLY
+    from quorate.ops.nodes.issuing import revoke as revoke_certificate
+
+    count = revoke_certificate(directory, name)
+    write_record(write, {
+        "file": str(directory / "ca.crt"),
+        "revoked": count,
+        "file_without_list": str(directory / CERTIFICATES_ONLY),
+    })
+    return DONE
+
+
+def _checked(days: int) -> int:
+    if not 1 <= days <= _DAYS_MAX:
+        raise UsageError(f"--days {days}: expected a number from 1 to {_DAYS_MAX}")
+    return days
+
+
+def _show(write: Format, issued: Issued) -> int:
+    write_record(write, {
+        "certificate": str(issued.certificate),
+        "key": str(issued.key),
+        "hosts": list(issued.names),
+        "expires": issued.expires.date().isoformat(),
+    })
+    return DONE

@@ -1,0 +1,100 @@
+"""``quorate role``: what users may do."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, Literal
+
+from quorate.ops.cli.arguments import FILLED, RoleName
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import DONE, done_if
+from quorate.ops.cli.output import Answer, Column, write_result, write_rows
+from quorate.ops.cli.program import App, Group, Parameter
+from quorate.primitives.wire.together import SEPARATOR, shown_name
+
+app: Final = App("role", help="Roles: what users may read, write and administer.")
+
+_NAMES: Final = Group("Names", help="at most one", exclusive=True, sort_key=10)
+
+
+def _space(namespace: Any) -> str:
+    return "(all)" if namespace is None else namespace or "(default)"
+
+
+def _any(value: Any) -> str:
+    return "(all)" if value is None else str(value)
+
+
+_RIGHTS: Final = (
+    "role", "right", Column("namespace", _space), Column("type", _any), Column("names"),
+)
+
+
+@app.command
+async def set_(
+    role: RoleName, right: Literal["read", "write", "admin", "none"], /, *, namespace: str | None = None,
+    type: Annotated[str | None, FILLED] = None,
+    prefix: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
+    name: Annotated[str | None, FILLED, Parameter(group=_NAMES)] = None,
+    together: Annotated[str | None, FILLED, Parameter(metavar="KEY")] = None, common: Common = DEFAULTS,
+) -> int:
+    """Set a right of a role. Without options it is for everything; each option narrows it.
+
+    A role may have several rights, one for each choice of options. The highest that fits a primitive counts.
+
+    Parameters
+    ----------
+    role
+        The role, which is created if it does not exist.
+    right
+        read: queries, watches, listings. write: all commands as well. admin: deleting primitives as well and,
+        without options, operating the cluster. none: removes what was set for these options.
+    namespace
+        Only in this namespace. '' is the default one.
+    type
+        Only for this type, such as map.
+    prefix
+        Only for names that begin with this.
+    name
+        Only for the primitive of this name.
+    together
+        Only for primitives that lie together under this key; --prefix and --name choose among them.
+    """
+    key = "" if together is None else together + SEPARATOR
+    arguments = [namespace, type or "", key + (name or prefix or ""), name is None]
+    async with changing(common) as client:
+        answer = await administer(client, "role-set", role, right, *arguments)
+    return await write_result(common.write, Answer(answer))
+
+
+@app.command
+async def ls(*, common: Common = DEFAULTS) -> int:
+    """List the rights of all roles."""
+    async with reading(common) as client:
+        access = await administer(client, "access")
+    write_rows(common.write, _RIGHTS, [{**one, "names": _names(one)} for one in access["roles"]])
+    return DONE
+
+
+def _names(grant: dict[str, Any]) -> str:
+    if grant["name"] is not None:
+        return shown_name(grant["name"]) if SEPARATOR in grant["name"] else str(grant["name"])
+    if SEPARATOR in grant["prefix"]:
+        return shown_name(f"{grant['prefix']}…")
+    return f"{grant['prefix']}…" if grant["prefix"] else "(all)"
+
+
+@app.command
+async def remove(role: RoleName, /, *, common: Common = DEFAULTS) -> int:
+    """Remove a role that no user has.
+
+    Exit code 3: there is no such role.
+
+    Parameters
+    ----------
+    role
+        The role's name.
+    """
+    async with changing(common) as client:
+        answer = await administer(client, "role-remove", role)
+    code = done_if(answer["removed"], f"there is no role {role!r}; `quorate role ls` lists them")
+    return await write_result(common.write, Answer(answer, code=code))

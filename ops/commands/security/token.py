@@ -1,0 +1,113 @@
+"""``quorate token``: texts by which clients show whose they are."""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, Final
+
+from quorate.ops.cli.arguments import Seconds, TokenId, UserName
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure, done_if
+from quorate.ops.cli.output import Answer, Column, write_result, write_rows
+from quorate.ops.cli.program import App
+from quorate.router.tokens import HEAD
+
+app: Final = App("token", help="Tokens, by which clients show whose they are: create, list, revoke.")
+
+
+def _date(seconds: Any) -> str:
+    if seconds is None:
+        return "never"
+    return datetime.fromtimestamp(seconds, UTC).date().isoformat()
+
+
+def _end(seconds: Any) -> str:
+    is_over = seconds is not None and seconds <= time.time()
+    return f"{_date(seconds)} (over)" if is_over else _date(seconds)
+
+
+_TOKENS: Final = ("id", "user", Column("created", _date), Column("expires", _end), "note")
+
+
+@app.command
+async def create(
+    user: UserName, /, *, expires: Seconds | None = None, note: str = "", file: Path | None = None,
+    common: Common = DEFAULTS,
+) -> int:
+    """Create a token for a user, and print it. It is shown only now: the cluster keeps a hash.
+
+    Clients take it from the variable QUORATE_TOKEN, or from the file that QUORATE_TOKEN_FILE names.
+
+    Parameters
+    ----------
+    user
+        The user's name.
+    expires
+        Refuse the token after this time, such as 90d. `quorate token revoke` then removes it from the list.
+    note
+        What the token is for, shown by `quorate token ls`.
+    file
+        Write the token to this new file, which only you can read, and print its id.
+    """
+    from quorate.ops.nodes.new_tokens import new_token
+
+    text, token = new_token(user, note)
+    ends = [] if expires is None else [token.created_s + math.ceil(expires)]
+    if file is not None:
+        _write(file, text)  # Before there is a token, so that none is lost if that is impossible.
+    try:
+        async with changing(common) as client:
+            await administer(client, "token-add", *token, *ends)
+    except BaseException:
+        if file is not None:
+            _remove(file)
+        raise
+    record = {"id": token.id, "user": user}
+    if file is None:
+        return await write_result(common.write, Answer({**record, "token": text}, text))
+    return await write_result(common.write, Answer({**record, "file": str(file)}, token.id))
+
+
+def _write(file: Path, token: str) -> None:
+    try:
+        with open(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w", encoding="utf-8") as new:
+            new.write(f"{token}\n")
+    except OSError as error:
+        raise Failure(f"cannot create {file}: {(error.strerror or str(error)).lower()}") from None
+
+
+def _remove(file: Path) -> None:
+    file.unlink(missing_ok=True)
+
+
+@app.command
+async def ls(*, common: Common = DEFAULTS) -> int:
+    """List tokens by their ids, which are the part of a token between its two underscores."""
+    async with reading(common) as client:
+        access = await administer(client, "access")
+    write_rows(common.write, _TOKENS, access["tokens"])
+    return DONE
+
+
+@app.command
+async def revoke(id: TokenId, /, *, common: Common = DEFAULTS) -> int:
+    """Revoke a token. Clients that have shown it are cut off within seconds.
+
+    Exit code 3: there is no such token.
+
+    Parameters
+    ----------
+    id
+        The token's id.
+    """
+    if id.startswith(f"{HEAD}_"):  # Messages and the audit log would show its secret.
+        text = "that is a whole token: give its id, which is the part between the first two underscores"
+        raise Failure(text, NOT_FOUND)
+    async with changing(common) as client:
+        answer = await administer(client, "token-revoke", id)
+    code = done_if(answer["revoked"], f"there is no token {id!r}; `quorate token ls` lists the ids")
+    return await write_result(common.write, Answer(answer, code=code))

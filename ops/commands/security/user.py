@@ -1,0 +1,61 @@
+"""``quorate user``: users and their roles."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.ops.cli.arguments import RoleName, UserName
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import DONE, done_if
+from quorate.ops.cli.output import Answer, Column, write_result, write_rows
+from quorate.ops.cli.program import App
+
+app: Final = App("user", help="Users: create, list, remove, and give them roles.")
+
+_USERS: Final = ("name", Column("roles"), Column("tokens"))
+
+
+@app.command
+async def set_(name: UserName, /, *role: RoleName, common: Common = DEFAULTS) -> int:
+    """Create a user, or replace the user's roles.
+
+    A client shows who it is by a token (`quorate token create`) or by a certificate with the user's name
+    (`quorate cert client`).
+
+    Parameters
+    ----------
+    name
+        The user's name.
+    role
+        What the user may do; see `quorate role`. The role admin permits everything.
+    """
+    async with changing(common) as client:
+        user = await administer(client, "user-set", name, list(role))
+    roles = ", ".join(user["roles"]) or "no roles"
+    return await write_result(common.write, Answer(user, f"{user['name']}: {roles}"))
+
+
+@app.command
+async def ls(*, common: Common = DEFAULTS) -> int:
+    """List users with their roles, and how many tokens they have."""
+    async with reading(common) as client:
+        access = await administer(client, "access")
+    write_rows(common.write, _USERS, access["users"])
+    return DONE
+
+
+@app.command
+async def remove(name: UserName, /, *, common: Common = DEFAULTS) -> int:
+    """Remove a user with all tokens. Clients that have shown one are cut off within seconds.
+
+    Exit code 3: there is no such user.
+
+    Parameters
+    ----------
+    name
+        The user's name.
+    """
+    async with changing(common) as client:
+        answer = await administer(client, "user-remove", name)
+    code = done_if(answer["removed"], f"there is no user {name!r}; `quorate user ls` lists them")
+    return await write_result(common.write, Answer(answer, code=code))

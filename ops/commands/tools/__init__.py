@@ -1,0 +1,1 @@
+"""Commands that check, simulate and measure, and that set up the shell."""

@@ -1,0 +1,261 @@
+"""``quorate bench run``: starts systems one after the other, loads them, and saves the results."""
+
+from __future__ import annotations
+
+import shlex
+import signal
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from importlib.util import find_spec
+from pathlib import Path
+from types import FrameType
+from typing import Annotated, Any, Final
+
+from quorate.bench.runs.machine import describe
+from quorate.bench.runs.plan import Plan, shapes
+from quorate.bench.runs.quorate_subject import QUORATE, QUORATE_TLS
+from quorate.bench.runs.registry import SUBJECTS, USUAL
+from quorate.bench.runs.results import Failed, MachineInfo, Measurement, Run, Shape
+from quorate.bench.runs.runner import Runner, info
+from quorate.bench.runs.subjects import Subject
+from quorate.bench.runs.workloads import WORKLOADS
+from quorate.ops.cli.arguments import Counts, Directory, Positive, Rate, Seconds, Words
+from quorate.ops.cli.exits import DONE, FAILED, Failure, UsageError, notice, one_line
+from quorate.ops.cli.output import check_writable
+from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.progress import Progress
+from quorate.ops.cli.signals import not_ignored
+from quorate.ops.cli.tables import printable
+from quorate.ops.cli.values import show_seconds
+
+MOST: Final = {"callers": 10_000, "groups": 1024, "value_bytes": 1 << 20, "keys": 1_000_000, "nodes": 9}
+"""The limits of loaders and servers."""
+_HISTOGRAMS: Final = "hdrh"
+_IN_MEMORY: Final = ("tmpfs", "ramfs")
+"""File systems."""
+
+def _by_commas(words: Any) -> str:
+    return ",".join(map(str, words))
+
+
+Workloads = Annotated[Words, Parameter(show_default=_by_commas)]
+Groups = Annotated[Counts, Parameter(show_default=_by_commas)]
+Output = Annotated[Path | None, Parameter(name=["--output", "-o"])]
+
+
+def run(
+    *, subjects: Words | None = None, workloads: Workloads = ("write", "read"), callers: Counts | None = None,
+    rate: Rate | None = None, seconds: Seconds = 2.0, warm_up: Seconds = 1.0, repeats: Positive = 1,
+    groups: Groups = (16,), value_bytes: Counts | None = None, keys: Positive = 1000, nodes: Positive = 3,
+    tls: bool = False, data: Directory | None = None, output: Output = None,
+) -> int:
+    """Measure systems one after the other, and save the results.
+
+    Options that take a list are measured in all combinations. Each system, number of groups and repeat gets
+    a new cluster; only one cluster runs at a time. The results are saved after every measurement. Exit code
+    1: a measurement failed.
+
+    Parameters
+    ----------
+    subjects
+        Systems to measure. Default: all that are installed here.
+    workloads
+        What the load does: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
+        read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, counter-map,
+        multimap, sorted-map, sorted-set, tree, log, kv, transaction, fanout, sessions, recovery or values.
+    callers
+        Number of concurrent calls. Default: depends on the workload.
+    rate
+        Start this many calls per second, even if earlier ones are still waiting. Latency then counts from
+        when a call was due, and --callers limits the concurrent calls (default 1,024). Without --rate, each
+        caller makes its next call when the last one is answered.
+    seconds
+        Duration of each measurement.
+    warm_up
+        Duration of the same load before each measurement.
+    repeats
+        How many times to repeat all measurements.
+    groups
+        Number of data groups, for systems that have them.
+    value_bytes
+        Sizes of the values.
+    keys
+        Number of keys to write and read.
+    nodes
+        Number of nodes in each cluster.
+    tls
+        Also measure Quorate with TLS, as the system quorate-tls, which takes turns with the others.
+    data
+        Directory for the clusters' data. Default: the directory for temporary files.
+    output
+        File for the results. Default: bench-DATE-TIME.json.
+    """
+    if find_spec(_HISTOGRAMS) is None:
+        raise Failure("quorate bench run needs the package hdrhistogram; make install-bench installs it")
+    _check(
+        callers=callers or (), groups=groups, value_bytes=value_bytes or (), keys=(keys,), nodes=(nodes,)
+    )
+    _check_names("workload", workloads, WORKLOADS)
+    _check_names("subject", subjects or (), SUBJECTS)
+    try:
+        wanted = shapes(
+            workloads, callers=callers, groups=groups, value_bytes=value_bytes, rate=rate, nodes=nodes,
+            keys=keys,
+        )
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    asked = _asked(subjects or USUAL, tls=tls)
+    began = datetime.now(UTC)
+    path = output or Path(f"bench-{began:%Y%m%d-%H%M%S}.json")
+    check_writable(path, "the results file")
+    known = Run(
+        began=began.isoformat(timespec="seconds"), machine=_machine(data),
+        subjects=[info(subject) for subject in asked], measurements=[],
+        command=_command(
+            subjects=[subject.name for subject in asked], workloads=workloads, callers=callers, rate=rate,
+            seconds=seconds, warm_up=warm_up, repeats=repeats, groups=groups, value_bytes=value_bytes,
+            keys=keys, nodes=nodes, data=data,
+        ),
+    )
+    plan = _plan(asked, known, wanted, Plan(repeats=repeats, seconds=seconds, warm_up=warm_up))
+    try:
+        _execute(plan, known, path, data)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        _show(known)
+        raise Failure(f"stopped measuring: {one_line(error)}") from None
+    _show(known)
+    notice(printable(f"the results are in {path}"))
+    return FAILED if known.failed else DONE
+
+
+def _check(**numbers: Sequence[int]) -> None:
+    for name, given in numbers.items():
+        for number in given:
+            if number > MOST[name]:
+                raise UsageError(f"--{name.replace('_', '-')} {number}: at most {MOST[name]:,}")
+
+
+def _check_names(what: str, given: Sequence[str], known: Mapping[str, object]) -> None:
+    for name in given:
+        if name not in known:
+            raise UsageError(printable(f"unknown {what} {name!r}; choose from {', '.join(known)}"))
+
+
+def _asked(names: Sequence[str], *, tls: bool) -> list[Subject]:
+    found = dict.fromkeys(names)
+    if tls:
+        if QUORATE.name not in found:
+            raise UsageError(f"--tls measures {QUORATE.name} with TLS, too; add it to --subjects")
+        found[QUORATE_TLS.name] = None
+    return [SUBJECTS[name] for name in found]
+
+
+def _machine(data: Path | None) -> MachineInfo:
+    """Describes this computer, with the disk that holds the clusters' data."""
+    if data is not None and not data.is_dir():
+        raise UsageError(printable(f"--data {data}: there is no such directory"))
+    directory = data or Path(tempfile.gettempdir())
+    try:
+        found = describe(directory)
+    except OSError as error:
+        raise UsageError(printable(f"cannot keep the data in {directory}: {one_line(error)}")) from None
+    if found.disk.startswith(_IN_MEMORY):
+        hint = "the results will not include a disk; choose a directory on a disk with --data"
+        notice(printable(f"{directory} is in memory: {hint}"))
+    return found
+
+
+def _command(**options: Any) -> str:
+    """The command line that repeats this run."""
+    words = ["quorate", "bench", "run"]
+    for name, value in options.items():
+        if value is not None:
+            texts = [f"{one:.15g}" if isinstance(one, float) else f"{one}" for one in _several(value)]
+            words += [f"--{name.replace('_', '-')}", ",".join(texts)]
+    return shlex.join(words)
+
+
+def _several(value: Any) -> Sequence[Any]:
+    return value if isinstance(value, list | tuple) else [value]
+
+
+def _plan(asked: Sequence[Subject], known: Run, wanted: Sequence[Shape], how: Plan) -> Plan:
+    """The plan for the installed systems; reports the others as missing."""
+    missing = {subject.name: subject.missing for subject in known.subjects if subject.missing}
+    for name, why in missing.items():
+        notice(printable(f"{name} is left out: {why}"))
+    able = [subject for subject in asked if subject.name not in missing]
+    if not able:
+        raise Failure("none of the systems is installed here")
+    plan = replace(how, subjects=able, shapes=wanted)
+    if not plan.count:
+        raise UsageError("none of the systems supports these workloads and options")
+    return plan
+
+
+# --- The run -------------------------------------------------------------------------------------------
+
+
+def _execute(plan: Plan, known: Run, path: Path, data: Path | None) -> None:
+    """Runs the plan. Results go into ``known`` and the file, even if it is interrupted."""
+    subjects = ", ".join(subject.name for subject in plan.subjects)
+    about = show_seconds(plan.total_s)
+    notice(f"{plan.count} measurements of {subjects}: about {about}")
+    with _ending(), Progress("measurements", plan.count, guesses=False) as progress:
+        try:
+            Runner(plan, known, path, data, _Shown(progress)).execute()
+        except KeyboardInterrupt:
+            if known.measurements or known.failed:
+                done = f"{len(known.measurements)} of {plan.count} measurements are in {path}"
+            else:
+                done = f"there are no results yet, and {path} is unchanged"
+            progress.say(printable(f"quorate: interrupted; {done}"))
+            raise
+
+
+class _Shown:
+    """Reports the progress of a run."""
+
+    def __init__(self, progress: Progress) -> None:
+        self._progress: Final = progress
+        self._text = ""
+
+    def begins(self, what: str, left_s: float) -> None:
+        """A step begins that takes a while."""
+        self._text = f"{what}; about {show_seconds(max(left_s, 1.0))} left"
+        self._progress.doing(self._text)
+
+    def ended(self, result: Measurement | Failed) -> None:
+        """A measurement has ended or failed."""
+        if isinstance(result, Failed):
+            where = f"{result.subject}, {result.shape.workload}, {result.shape.callers} callers"
+            self._progress.say(printable(f"quorate: {where}: {result.reason}"))
+        self._progress.advance(self._text)
+
+
+@contextmanager
+def _ending() -> Iterator[None]:
+    """Turns TERM and HUP into KeyboardInterrupt, so that the running cluster is stopped."""
+
+    def end(number: int, frame: FrameType | None) -> None:
+        raise KeyboardInterrupt
+
+    before = {number: signal.signal(number, end) for number in not_ignored({signal.SIGTERM, signal.SIGHUP})}
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def _show(known: Run) -> None:
+    """Prints the results."""
+    if known.measurements:
+        from quorate.bench.runs.summary import show_here  # needs the package for histograms
+
+        show_here([known], known.measurements[0].subject)

@@ -1,0 +1,134 @@
+"""``quorate check``: checks recorded histories."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from time import monotonic
+from typing import Annotated, Any, Final
+
+from quorate.bench.checker.check import MEMORY_MB, SECONDS, VALID, Judgement, Verdict, check
+from quorate.bench.checker.page import page
+from quorate.bench.checker.record import History, HistoryFormatError, parse
+from quorate.ops.cli.arguments import GLOBAL, Positive, Seconds
+from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, notice, one_line
+from quorate.ops.cli.output import Format, Row, check_writable, write_answer, write_line, write_rows
+from quorate.ops.cli.program import App, Parameter
+from quorate.ops.cli.tables import printable
+
+app: Final = App("check", help="Check a computer, a stopped node's data, or a recorded history.")
+app.command(".tools.check_machine:perf", name="perf", help="Check whether this computer is fit for a node.")
+app.command(".tools.check_machine:data", name="data", help="Verify the checksums of a stopped node's data.")
+
+ROWS_MAX: Final = 20
+"""Rows of the table, the worst and the largest first."""
+PROGRESS_S: Final = 2.0
+
+_COLUMNS: Final = ("check", "object", "outcome", "calls", "seconds")
+
+
+@app.command
+def history(
+    file: Path, /, *, html: Path | None = None, seconds: Seconds = SECONDS,
+    memory_mb: Positive = int(MEMORY_MB),
+    write: Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)] = "table",
+) -> int:
+    """Check whether a correct cluster could have given the answers in a recorded history.
+
+    Exit code 0: it could. 1: it could not, or a limit ended the check without a result.
+
+    Parameters
+    ----------
+    file
+        The history: JSON lines as described in docs/internals/histories.md.
+    html
+        Write an HTML page to this file that shows the calls around a violation.
+    seconds
+        Time limit for the whole check.
+    memory_mb
+        Memory limit for each object or key, in MiB.
+    write
+        Output format.
+    """
+    found = _read(file)
+    if html is not None:
+        check_writable(html)
+    try:
+        verdict = check(found, seconds=seconds, memory_mb=memory_mb, progress=_progress())
+    except HistoryFormatError as error:
+        raise Failure(printable(f"{file}: {error}"), USAGE) from None
+    worst = verdict.worst()
+    _show(write, verdict)
+    where = "" if worst is None else printable(f": {worst.title}: {worst.reason}")
+    if html is not None:
+        _save(html, page(verdict, worst, file.name), f"{verdict.outcome}{where}")
+    if verdict.outcome == VALID:
+        return DONE
+    raise Failure(f"{verdict.outcome}{where}", FAILED)
+
+
+def _read(file: Path) -> History:
+    try:
+        with file.open("rb") as lines:
+            return parse(lines)
+    except HistoryFormatError as error:
+        raise Failure(printable(f"{file}: {error}"), USAGE) from None
+    except OSError as error:
+        raise Failure(one_line(error), USAGE) from None
+
+
+def _save(file: Path, text: str, verdict: str) -> None:
+    try:
+        file.write_text(text, encoding="utf-8", errors="backslashreplace")
+    except OSError as error:
+        reason = one_line(error)
+        raise Failure(f"{verdict}; and the page could not be written to {file}: {reason}", FAILED) from None
+
+
+def _progress() -> Callable[[int, int], None]:
+    """Reports progress on standard error every few seconds."""
+    last = monotonic()
+
+    def tell(done: int, of: int) -> None:
+        nonlocal last
+        if monotonic() - last > PROGRESS_S:
+            last = monotonic()
+            notice(f"{done} of {of} calls checked")
+
+    return tell
+
+
+def _show(format: Format, verdict: Verdict) -> None:
+    rows = [_row(judgement) for judgement in verdict.judgements]
+    record = {"outcome": verdict.outcome, "calls": verdict.calls, "unjudged": verdict.unjudged, "parts": rows}
+    if format in ("json", "jsonl"):
+        write_answer(format, record)
+    elif format == "simple":
+        texts = ({name: _told(value) for name, value in row.items()} for row in rows)
+        write_rows(format, (*_COLUMNS, "reason"), list(texts))
+    else:
+        _table(verdict, rows)
+
+
+def _told(value: Any) -> Any:
+    """A field without control characters, which names in a history may contain."""
+    return printable(value) if isinstance(value, str) else value
+
+
+def _table(verdict: Verdict, rows: list[dict[str, Any]]) -> None:
+    rows.sort(key=lambda row: (row["outcome"] == VALID, -row["calls"]))
+    write_rows("table", _COLUMNS, rows[:ROWS_MAX])
+    more = f", {len(rows) - ROWS_MAX} more objects and keys" if len(rows) > ROWS_MAX else ""
+    unjudged = f", {verdict.unjudged} reads that could not be checked" if verdict.unjudged else ""
+    write_line(f"{verdict.outcome}: {verdict.calls} calls{unjudged}{more}")
+
+
+def _row(judgement: Judgement) -> dict[str, Any]:
+    blocked = judgement.blocked
+    row: Row = {
+        "check": judgement.check, "object": judgement.title, "outcome": judgement.outcome,
+        "calls": judgement.calls, "seconds": round(judgement.seconds, 3), "reason": judgement.reason,
+        "line": None if blocked is None else blocked.line,
+        "window": [call.line for call in judgement.window],
+    }
+    return dict(row)

@@ -1,0 +1,163 @@
+"""``quorate completion``: scripts that complete command lines in bash, zsh and fish."""
+
+from __future__ import annotations
+
+import os
+import sys
+from typing import Final
+
+import trio
+
+from quorate.ops.cli.app import build
+from quorate.ops.cli.common import Common, connected
+from quorate.ops.cli.completing import Offer, Word, offer, quoted, read_line
+from quorate.ops.cli.contexts import read_contexts
+from quorate.ops.cli.exits import DONE, NOT_FOUND, Failure
+from quorate.ops.cli.names import names
+from quorate.ops.cli.output import write_line
+from quorate.ops.cli.program import App
+from quorate.ops.cli.values import parse_seconds
+from quorate.primitives.errors import QuorateError
+
+app: Final = App("completion", help="Complete commands, options and names in bash, zsh and fish.")
+
+LIMIT: Final = "QUORATE_COMPLETION_TIMEOUT"
+_LIMIT_DEFAULT: Final = "1s"
+"""How long the cluster may take to list names, unless that variable says otherwise."""
+_NAMES_MAX: Final = 200
+
+BASH: Final = r"""# Completes quorate in bash. Put this into ~/.bashrc: source <(quorate completion bash)
+_quorate() {
+    local found one
+    COMPREPLY=()
+    found=$(command "${1/#\~\//$HOME/}" completion next --line="${COMP_LINE:0:COMP_POINT}" --word="$2" \
+        2>/dev/null </dev/null)
+    if [ $? -eq 3 ]; then
+        compopt -o default 2>/dev/null
+    elif [ -n "$found" ]; then
+        while IFS= read -r one; do
+            COMPREPLY+=("$one")
+        done <<<"$found"
+    fi
+}
+complete -F _quorate quorate
+"""
+ZSH: Final = r"""#compdef quorate
+# Completes quorate in zsh. Put this into ~/.zshrc, after compinit: source <(quorate completion zsh)
+_quorate() {
+    local found one
+    local -a values shown
+    found=$(command "${${(Q)words[1]}/#\~\//$HOME/}" completion next -- \
+        "${(@Q)words[2,CURRENT-1]}" "${(Q)PREFIX}" 2>/dev/null </dev/null)
+    if (( $? == 3 )); then
+        _files
+    elif [[ -n $found ]]; then
+        for one in "${(@f)found}"; do
+            values+=("${one%%$'\t'*}")
+            shown+=("${one/$'\t'/  -- }")
+        done
+        if [[ $found == *$'\t'* ]]; then
+            compadd -l -d shown -a -- values
+        else
+            compadd -a -- values
+        fi
+    fi
+}
+if [[ ${funcstack[1]} == _quorate ]]; then
+    _quorate "$@"
+else
+    compdef _quorate quorate
+fi
+"""
+FISH: Final = r"""# Completes quorate in fish. Put this into config.fish: quorate completion fish | source
+function __quorate_complete
+    set -l words (commandline -opc)
+    set -l program (string replace -r '^~/' "$HOME/" -- $words[1])
+    set -l current (commandline -ct | string replace -r '^[\'"]' '' | string unescape)
+    set -l found (command $program completion next -- $words[2..] "$current" 2>/dev/null </dev/null)
+    if test $status -eq 3
+        __fish_complete_path (commandline -ct)
+    else
+        printf '%s\n' $found
+    end
+end
+complete -c quorate -f -a '(__quorate_complete)'
+"""
+
+
+@app.command
+def bash() -> None:
+    """Print the script for bash: source <(quorate completion bash)."""
+    sys.stdout.write(BASH)
+
+
+@app.command
+def zsh() -> None:
+    """Print the script for zsh: source <(quorate completion zsh)."""
+    sys.stdout.write(ZSH)
+
+
+@app.command
+def fish() -> None:
+    """Print the script for fish: quorate completion fish | source."""
+    sys.stdout.write(FISH)
+
+
+@app.command
+async def next(*words: str, line: str | None = None, word: str = "") -> int:
+    """Print what could come next on a command line. The scripts call this.
+
+    Exit code 3: a file name could come next.
+
+    Parameters
+    ----------
+    words
+        The words after "quorate", up to the one to complete.
+    line
+        For bash, in place of the words: the line up to the cursor.
+    word
+        For bash: the end of the line that each result replaces.
+    """
+    if line is None:
+        *before, current = words or ("",)
+        state = ""
+    else:
+        (_, *before, current), state = read_line(line)
+    offered = offer(build(), before, current)
+    if offered.files:
+        return NOT_FOUND
+    found = offered.words
+    if offered.names_of:
+        found = [Word(name) for name in await _names(offered, current.removeprefix(offered.before))]
+    for one in found:
+        text = offered.before + one.text
+        if text.startswith(current) and text.isprintable():
+            if line is not None:
+                write_line(word + quoted(text[len(current) :], state))
+            else:
+                write_line(f"{text}\t{one.help}" if one.help else text)
+    return DONE
+
+
+async def _names(offered: Offer, prefix: str) -> list[str]:
+    """The names that the cluster knows, or the user's contexts. An empty list if the cluster does not answer:
+    an error would spoil the line that the user types."""
+    given = offered.options.get
+    common = Common(
+        url=given("url"), context=given("context"),
+        tls_ca=given("tls_ca"), tls_cert=given("tls_cert"), tls_key=given("tls_key"),
+    )
+    found: list[str] = []
+    try:
+        if offered.names_of == "context":
+            return [one.name for one in read_contexts().named.values()]
+        with trio.move_on_after(parse_seconds(os.environ.get(LIMIT) or _LIMIT_DEFAULT)):
+            async with connected(common, tells=False) as client:
+                await client.reach()
+                async for name in names(client, offered.names_of, prefix):
+                    found.append(name)
+                    if len(found) == _NAMES_MAX:
+                        break
+    except (QuorateError, Failure, OSError, ValueError, ExceptionGroup):
+        return found
+    return found

@@ -1,0 +1,132 @@
+"""``quorate context``: names for clusters."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+from quorate.ops.cli.arguments import GLOBAL, ContextName, Flag
+from quorate.ops.cli.contexts import (
+    VARIABLE,
+    Context,
+    changing_contexts,
+    check_context_name,
+    contexts_file,
+    read_contexts,
+)
+from quorate.ops.cli.exits import DONE, Failure, UsageError, notice
+from quorate.ops.cli.output import Format, write_rows
+from quorate.ops.cli.program import App, Parameter
+from quorate.router.addresses import VARIABLE as URL_VARIABLE
+from quorate.router.addresses import parse_url
+
+app: Final = App("context", help="Names for clusters: add, list, use, remove.")
+
+Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
+_COLUMNS: Final = ("name", "current", "url")
+
+
+@app.command
+def add(
+    name: str, url: str, /, *, tls_ca: Path | None = None, tls_cert: Path | None = None,
+    tls_key: Path | None = None, token_file: Path | None = None, replace: Flag = False,
+) -> int:
+    """Give a cluster a name. The first one is used from then on.
+
+    Parameters
+    ----------
+    name
+        The name, for --context and QUORATE_CONTEXT. Letter case does not matter.
+    url
+        Address of the cluster: quorate://HOST:PORT[,HOST:PORT…][/NAMESPACE].
+    tls_ca
+        Certificate of the cluster's CA.
+    tls_cert
+        Your certificate.
+    tls_key
+        The key of your certificate.
+    token_file
+        The file with your token.
+    replace
+        Replace a context of this name.
+    """
+    check_context_name(name)
+    try:
+        parse_url(url)
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    given = (tls_ca, tls_cert, tls_key, token_file)
+    files = [None if file is None else str(file.expanduser().absolute()) for file in given]
+    with changing_contexts() as contexts:
+        if name.lower() in contexts.named and not replace:
+            raise Failure(f"there is a context {name} already; --replace replaces it")
+        if not contexts.named:
+            contexts.current = name
+        contexts.named[name.lower()] = Context(name, url, *files)
+        is_current = contexts.current.lower() == name.lower()
+    if is_current:
+        _warn_of_variables()
+    return DONE
+
+
+@app.command
+def ls(*, write: Written = "table") -> int:
+    """List the contexts. The current one is used unless an option or a variable names a cluster.
+
+    Parameters
+    ----------
+    write
+        Output format.
+    """
+    contexts = read_contexts()
+    rows: list[dict[str, Any]] = [
+        {"name": one.name, "current": name == contexts.current.lower(), "url": one.url}
+        for name, one in sorted(contexts.named.items())
+    ]
+    write_rows(write, _COLUMNS, rows)
+    return DONE
+
+
+@app.command
+def use(name: ContextName, /) -> int:
+    """Use a context from now on, in every terminal.
+
+    Exit code 3: there is no such context.
+
+    Parameters
+    ----------
+    name
+        The context's name.
+    """
+    with changing_contexts() as contexts:
+        contexts.current = contexts.get(name).name
+    _warn_of_variables()
+    return DONE
+
+
+@app.command
+def remove(name: ContextName, /) -> int:
+    """Forget a context. The cluster itself does not change.
+
+    Exit code 3: there is no such context.
+
+    Parameters
+    ----------
+    name
+        The context's name.
+    """
+    with changing_contexts() as contexts:
+        found = contexts.get(name)
+        del contexts.named[found.name.lower()]
+        if contexts.current.lower() == found.name.lower():
+            contexts.current = ""
+            notice(f"no context is in use now; `quorate context use NAME` chooses one of {contexts_file()}")
+    return DONE
+
+
+def _warn_of_variables() -> None:
+    for variable in (URL_VARIABLE, VARIABLE):
+        if os.environ.get(variable):
+            notice(f"{variable} is set in this terminal, and wins over the context in use")
+            return

@@ -1,0 +1,108 @@
+"""``quorate support-bundle``: one archive with what a report to the developers needs."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import tarfile
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import trio
+
+from quorate.ops.cli.common import DEFAULTS, Common, within_limit
+from quorate.ops.cli.exits import DONE, Failure
+from quorate.ops.cli.output import write_answer
+from quorate.ops.cli.program import Parameter
+from quorate.ops.commands.tools.version import versions
+from quorate.primitives.errors import QuorateError
+from quorate.router.client.client import attach
+
+NODE_S: Final = 5.0
+"""A node that takes longer to answer is left out."""
+_README: Final = """\
+nodes/NAME/status.json   the cluster and its groups, as the node sees them
+nodes/NAME/report.json   its settings, limits, disk space and counts
+nodes/NAME/metrics.txt   its metrics, if it has a port for operators (--admin)
+problems.json            nodes that did not answer, and why
+version.json             the release that made this archive, and what it runs on
+
+It has addresses and names of nodes, but no names of primitives, keys, values, sessions or certificates.
+Add the logs of the nodes from the time of the problem. Look through them first.
+"""
+
+
+async def support_bundle(
+    file: Annotated[Path | None, Parameter(metavar="FILE")] = None, /, *, common: Common = DEFAULTS
+) -> int:
+    """Collect what a report to the developers needs, in one archive.
+
+    It has the state, settings, limits, counts and metrics of every node that answers. No names of primitives,
+    keys, values or secrets get in.
+
+    Parameters
+    ----------
+    file
+        The archive. Default: quorate-support-TIME.tar.gz in the working directory.
+    """
+    target = file or Path(time.strftime("quorate-support-%Y%m%d-%H%M%S.tar.gz"))
+    contents: dict[str, str] = {"README.txt": _README, "version.json": _json(versions())}
+    problems: dict[str, str] = {}
+    async with within_limit(common, changes=False) as client:
+        nodes = (await client.status())["nodes"]
+        async with trio.open_nursery() as nursery:
+            for node in nodes:
+                nursery.start_soon(_ask, node, common, contents, problems)
+    contents["problems.json"] = _json(problems)
+    try:
+        _write(target, contents)
+    except OSError as error:
+        raise Failure(f"cannot write {target}: {(error.strerror or str(error)).lower()}") from None
+    answer = {"file": str(target), "nodes": len(nodes) - len(problems), "missing": sorted(problems)}
+    write_answer(common.write, answer, str(target))
+    return DONE
+
+
+async def _ask(
+    node: Mapping[str, Any], common: Common, contents: dict[str, str], problems: dict[str, str]
+) -> None:
+    """Adds what a node tells about itself."""
+    name = node["name"]
+    problems[name] = f"no answer within {NODE_S:g} s"
+    with trio.move_on_after(NODE_S):
+        async with attach([node["client"]], **common.identity()) as client:
+            try:
+                status = dict(await client.status())
+                report = dict(await client.admin("report"))
+            except QuorateError as error:
+                problems[name] = str(error)
+                return
+        if status["node"] != node["node"] or report["name"] != name:
+            problems[name] = "another node answered"  # The client had lost this one.
+            return
+        for alarm in status.get("alarms", ()):
+            alarm.pop("machine", None)  # Its name is the user's.
+        metrics = report.pop("metrics", None)
+        contents[f"nodes/{name}/status.json"] = _json(status)
+        contents[f"nodes/{name}/report.json"] = _json(report)
+        if metrics is not None:
+            contents[f"nodes/{name}/metrics.txt"] = metrics
+        del problems[name]
+
+
+def _json(value: Any) -> str:
+    return json.dumps(value, indent=2, default=str) + "\n"
+
+
+def _write(target: Path, contents: Mapping[str, str]) -> None:
+    """Writes a new archive that only its owner can read. Raises OSError, also if the file exists."""
+    descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    with open(descriptor, "wb") as raw, tarfile.open(fileobj=raw, mode="w:gz") as archive:
+        for name, text in sorted(contents.items()):
+            data = text.encode()
+            member = tarfile.TarInfo(f"{target.name.removesuffix('.tar.gz')}/{name}")
+            member.size, member.mtime = len(data), int(time.time())
+            archive.addfile(member, io.BytesIO(data))

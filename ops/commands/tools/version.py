@@ -1,0 +1,53 @@
+"""``quorate version``: what a bug report has to name."""
+
+from __future__ import annotations
+
+import platform
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+from typing import Annotated, Final
+
+from quorate.ops.cli.arguments import GLOBAL
+from quorate.ops.cli.output import Format, write_record
+from quorate.ops.cli.program import Parameter
+from quorate.primitives.wire import codec
+from quorate.shards.process.interpreter import optimization
+
+Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
+_PACKAGES: Final = ("trio", "anyio", "rocksdict", "cbor2", "msgspec")
+"""Packages whose behaviour changes Quorate's."""
+
+
+def show_version(*, write: Written = "table") -> None:
+    """Print the installed version, whether its core is compiled, and what it runs on.
+
+    `python_build` is `not optimized` for a Python that was built without `--enable-optimizations`. Nodes and
+    clients need 10 to 20 % more processor time on it.
+
+    Parameters
+    ----------
+    write
+        Output format.
+    """
+    write_record(write, versions())
+
+
+def versions() -> dict[str, str | None]:
+    """The installed release, and what it runs on."""
+    file = Path(codec.__file__)
+    return {
+        "quorate": _version("quorate"),
+        "core": "interpreted" if file.suffix == ".py" else "compiled",
+        "python": f"{platform.python_implementation()} {platform.python_version()}",
+        "python_build": optimization(),
+        "system": platform.platform(),
+        **{name: _version(name) for name in _PACKAGES},
+        "directory": str(file.parents[1]),
+    }
+
+
+def _version(package: str) -> str | None:
+    try:
+        return version(package)
+    except PackageNotFoundError:
+        return None

@@ -1,0 +1,1 @@
+"""What handles share. It runs in the client."""

@@ -1,0 +1,229 @@
+"""Parts for ``async with`` blocks that any task may leave.
+
+Cancel scopes and task groups belong to the task that entered them, and must end in order. That holds for a
+statement in a coroutine. It does not hold for a block in an async generator or on an exit stack.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
+from contextvars import copy_context
+from types import FrameType, TracebackType
+from typing import Final, Generic, Protocol, TypeVar
+from weakref import ref
+
+import anyio
+
+from quorate.primitives.handles.callers import current_callers, is_at_yield, origin_of_block, running_trio
+from quorate.primitives.handles.cancelling import Canceller, canceller, task_in
+from quorate.primitives.handles.handle import Taking
+
+T = TypeVar("T")
+
+_PAUSE_SECONDS_MIN: Final = 0.001
+_PAUSE_SECONDS_MAX: Final = 0.05
+"""A block that is cancelled and still open is checked again after pauses that double up to this."""
+
+_tasks: Final[set[object]] = set()
+"""The background tasks on asyncio, which keeps only weak references."""
+
+
+class Background(Taking):
+    """Runs a function in a task that belongs to no other task. The function must not raise."""
+
+    __slots__ = ("_ended", "_function", "_is_cancelled", "_scope")
+
+    def __init__(self, function: Callable[[], Awaitable[None]]) -> None:
+        self._function: Callable[[], Awaitable[None]] | None = function
+        """None once it runs, so that a finished task keeps nothing alive."""
+        self._scope: anyio.CancelScope | None = None
+        self._ended: anyio.Event | None = None
+        self._is_cancelled = False
+
+    def start(self) -> None:
+        """Starts the task."""
+        ended = self._ended = anyio.Event()
+        trio = running_trio()
+        if trio is not None:
+            trio.lowlevel.spawn_system_task(self._run, ended, context=copy_context())
+            return
+        task = sys.modules["asyncio"].create_task(self._run(ended))
+        _tasks.add(task)
+        task.add_done_callback(_tasks.discard)
+        task.add_done_callback(lambda _: ended.set())  # It may be cancelled before its first step.
+
+    async def _run(self, ended: anyio.Event) -> None:
+        function, self._function = self._function, None
+        try:
+            with anyio.CancelScope() as self._scope:
+                if function is not None and not self._is_cancelled:
+                    await function()
+        finally:
+            ended.set()
+
+    def cancel(self) -> None:
+        """Cancels the task."""
+        self._is_cancelled = True
+        if self._scope is not None:
+            self._scope.cancel()
+
+    async def wait(self) -> None:
+        """Waits for the end of the task, shielded from cancellation."""
+        if self._ended is not None and not self._ended.is_set():
+            with anyio.CancelScope(shield=True):
+                await self._ended.wait()
+
+    async def stop(self) -> None:
+        """Cancels the task and waits for its end."""
+        self.cancel()
+        await self.wait()
+
+
+class BlockScope(Protocol):
+    """Cancels a block, as a cancel scope does."""
+
+    def cancel(self) -> None:
+        """Cancels the block. May be repeated."""
+
+    def __enter__(self) -> object:
+        """The block begins."""
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
+    ) -> bool | None:
+        """The block ends. Returns True if ``error`` is only the cancellation by this scope."""
+
+
+def block_scope() -> BlockScope:
+    """Returns a scope for the block whose ``__aenter__`` is running."""
+    origin = origin_of_block()
+    return anyio.CancelScope() if origin.stays_in_task else _LooseScope(origin.generator)
+
+
+class _LooseScope:
+    """A scope that any task may leave, in any order. It touches no task until it is cancelled.
+
+    Then it cancels the task that entered it. For a block in a generator, it cancels the task that waits
+    inside the generator, and never a reader that does something else."""
+
+    __slots__ = ("_canceller", "_delivering", "_generator", "_is_open", "_task")
+
+    def __init__(self, generator: FrameType | None) -> None:
+        self._generator: Final = generator
+        self._task: Final = ref(current_callers()[-1])
+        """Weak, because the error of a task that has ended may keep the generator from being closed."""
+        self._canceller: Final[Canceller] = canceller(self._task())
+        self._delivering: Background | None = None
+        self._is_open = False
+
+    def __enter__(self) -> None:
+        self._is_open = True
+
+    def cancel(self) -> None:
+        if self._is_open and self._delivering is None:
+            self._delivering = Background(self._deliver)
+            self._delivering.start()
+            if self._generator is None and (task := self._task()) is not None:
+                self._canceller.cancel(task)
+
+    async def _deliver(self) -> None:
+        pause = _PAUSE_SECONDS_MIN
+        while self._is_open and self._cancel_once():  # A sleep that is over cannot be cancelled any more.
+            await anyio.sleep(pause)
+            pause = min(2 * pause, _PAUSE_SECONDS_MAX)
+
+    def _cancel_once(self) -> bool:
+        """Cancels the task that is inside the block. Returns False if none will ever be."""
+        task = self._task()
+        if self._generator is None:
+            return task is not None and self._canceller.cancel(task)
+        task = None if is_at_yield(self._generator) else task_in(self._generator, task)
+        if task is None:
+            self._canceller.withdraw()
+        else:
+            self._canceller.cancel(task)
+        return True
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
+    ) -> bool:
+        self._is_open = False
+        if self._delivering is None:
+            return False
+        self._delivering.cancel()
+        if not self._canceller.withdraw() or error is None:
+            return False
+        cancelled = anyio.get_cancelled_exc_class()
+        if not isinstance(error, BaseExceptionGroup):
+            return isinstance(error, cancelled)
+        own, rest = error.split(cancelled)
+        if own is not None and rest is not None:
+            raise rest from None
+        return rest is None
+
+
+def for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContextManager[T]:
+    """Lets any task leave ``manager``, which has a nursery under trio and suppresses no error. For the block
+    whose ``__aenter__`` is running."""
+    if running_trio() is None or origin_of_block().stays_in_task:
+        return manager
+    return _Hosted(manager)
+
+
+class _Hosted(Taking, Generic[T]):
+    """A block that a background task is in, for as long as the program's block lasts."""
+
+    def __init__(self, manager: AbstractAsyncContextManager[T]) -> None:
+        self._manager: Final = manager
+        self._scope: Final = block_scope()
+        self._host: Final = Background(self._run)
+        self._entered: Final = anyio.Event()
+        self._leaving: Final = anyio.Event()
+        self._values: Final[list[T]] = []
+        self._raised: Exception | None = None
+        """The error of the program's block."""
+        self._failure: Exception | None = None
+        """The error of the manager."""
+
+    async def _run(self) -> None:
+        try:
+            async with self._manager as value:
+                self._values.append(value)
+                self._entered.set()
+                await self._leaving.wait()
+                if self._raised is not None:
+                    raise self._raised
+        except Exception as error:
+            if error is not self._raised:
+                self._failure = error
+                self._scope.cancel()
+        finally:
+            self._entered.set()
+
+    async def __aenter__(self) -> T:
+        self._host.start()
+        try:
+            await self._entered.wait()
+        except BaseException:
+            await self._host.stop()
+            raise
+        if self._failure is not None:
+            raise self._failure
+        if not self._values:
+            raise RuntimeError("the block cannot begin, because the event loop is ending")
+        self._scope.__enter__()
+        return self._values[0]
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._raised = error if isinstance(error, Exception) else None
+        self._leaving.set()
+        try:
+            self._scope.__exit__(kind, error, trace)
+        finally:
+            await self._host.wait()
+        if self._failure is not None:
+            raise self._failure

@@ -1,0 +1,88 @@
+"""What handles and ports know of transactions.
+
+A transaction runs the ordinary methods of handles, each up to its first request. Meanwhile the port sends
+nothing, and passes the request to the step that is being gathered. A method that would need a second command
+says so by one of the functions here, before its first one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Protocol, TypeVar
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.wire.records import Answer
+
+T = TypeVar("T")
+
+
+class GatheredStep(Protocol):
+    """Takes the requests of a method that is a step of a transaction."""
+
+    def command(
+        self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool
+    ) -> Awaitable[Answer]:
+        """Makes a command part of the transaction, and waits for its answer."""
+
+    def query(self, ref: Reference, op: int, args: list[Any], body: bytes) -> Awaitable[Answer]:
+        """The same for a query."""
+
+    def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+        """Makes a call that is no part of the transaction."""
+
+    def needs_more(self) -> None:
+        """Notes that the method's first query will be followed by others."""
+
+    def refusal(self, reason: str) -> Exception:
+        """The error for a method that cannot be a step."""
+
+    def unmet(self) -> Exception:
+        """The error for a step whose condition is known not to hold."""
+
+
+class Gathering:
+    """Where a port's requests go. It changes only between two waits of its client's event loop."""
+
+    __slots__ = ("step",)
+
+    def __init__(self) -> None:
+        self.step: GatheredStep | None = None
+        """The step whose method runs now. None: requests go to the cluster."""
+
+
+class GatheringPort(Protocol):
+    """A ``handle.ClientPort``."""
+
+    @property
+    def gathering(self) -> Gathering:
+        """Where its requests go."""
+
+
+def not_in_transactions(port: GatheringPort, reason: str) -> None:
+    """Raises ValueError with this reason if the calling method is a step of a transaction."""
+    step = port.gathering.step
+    if step is not None:
+        raise step.refusal(reason)
+
+
+def check_whole(port: GatheringPort, fitting: int, total: int) -> None:
+    """Raises TooLarge if the calling method is a step of a transaction, and one command has room for only
+    ``fitting`` of its items."""
+    if fitting < total and port.gathering.step is not None:
+        raise TooLarge(f"one step of a transaction has room for {fitting} of these {total} items: split it")
+
+
+def in_several_queries(port: GatheringPort) -> None:
+    """If the calling method is a step of a transaction, that raises TooLarge unless no later step changes the
+    same primitive."""
+    step = port.gathering.step
+    if step is not None:
+        step.needs_more()
+
+
+def beforehand(port: GatheringPort, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+    """Makes a read that prepares a conditional command, or waits for the rest of a command's work. In a
+    transaction it comes before all steps, or after them."""
+    step = port.gathering.step
+    return call() if step is None else step.outside(call)

@@ -1,0 +1,389 @@
+"""The base class of handles, and the port through which they reach the cluster.
+
+A handle is a name and a port, so many tasks may use one at once. Handles import no event loop: the port does
+the waiting, and anyio is used only for cancel scopes and task groups. The port is a client, or a test's
+stand-in.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+from types import TracebackType
+from typing import Any, ClassVar, Final, NoReturn, Protocol, TypeVar
+
+import anyio
+
+from quorate.primitives.handles.gathering import Gathering, not_in_transactions
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
+from quorate.primitives.public import publish
+from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PARTITIONS_MAX, TTL_MS_MAX
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import Answer, Read
+from quorate.primitives.wire.together import SEPARATOR, check_full_name, split_name
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class ReadLevel:
+    """How fresh the answer to a read must be. The default is :data:`LINEARIZABLE`.
+
+    At every level, a client never reads state older than what it has already seen, whichever replica answers.
+    """
+
+    level: int = Read.LINEARIZABLE
+    """One of ``records.Read``.
+
+    :meta private:
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class Causal(ReadLevel):
+    """The answer includes everything up to ``position``, which may come from a watch, a handle or another
+    client. Any replica may answer. A read raises BadPosition if the position belongs to another cluster or
+    primitive."""
+
+    level: int = field(default=Read.CAUSAL, init=False)
+    position: Position | None = None
+    """None: like :data:`SEQUENTIAL`."""
+
+    def __post_init__(self) -> None:
+        if self.position is not None and not isinstance(self.position, Position):
+            raise TypeError(f"position is a Position, not {type(self.position).__name__}")
+
+
+@dataclass(frozen=True, slots=True)
+class Stale(ReadLevel):
+    """The answer is at most ``max_age`` seconds old. Any replica that can prove this may answer. Raises
+    TypeError or ValueError unless ``max_age`` is a number from 0."""
+
+    level: int = field(default=Read.STALE, init=False)
+    max_age: float = 0.0
+
+    def __post_init__(self) -> None:
+        if type(self.max_age) is not int and type(self.max_age) is not float:
+            raise TypeError(f"max_age is a number of seconds, not {type(self.max_age).__name__}")
+        if not 0 <= self.max_age <= TTL_MS_MAX // 1000:
+            raise ValueError(f"max_age is 0 to {TTL_MS_MAX // 1000} seconds, not {self.max_age}")
+
+
+LINEARIZABLE: Final = ReadLevel(Read.LINEARIZABLE)
+"""The answer includes every write that any client had completed before the read began."""
+SEQUENTIAL: Final = ReadLevel(Read.SEQUENTIAL)
+"""The answer includes everything that this client has seen. Any replica may answer."""
+
+
+def check_read(read: ReadLevel) -> ReadLevel:
+    """Returns ``read``. Raises TypeError if it is no read level, such as the class Stale without an age."""
+    if not isinstance(read, ReadLevel):
+        given = read.__name__ if isinstance(read, type) else type(read).__name__
+        raise TypeError(f"read is LINEARIZABLE, SEQUENTIAL, Causal(position) or Stale(max_age), not {given}")
+    return read
+
+
+class LeaseState:
+    """States of a lease, and of a lock or leadership held under it."""
+
+    CONNECTED: Final = "connected"
+    SUSPENDED: Final = "suspended"
+    """The cluster has not confirmed the lease for a while. It is still valid: no other client holds the
+    lock."""
+    LOST: Final = "lost"
+    """The lease has ended for good: another client may hold the lock."""
+
+
+class Cancellable(Protocol):
+    """A cancel scope, or something else that ends a block."""
+
+    def cancel(self) -> None:
+        """Cancels the block. May be repeated."""
+
+
+class Guard(Protocol):
+    """Cancels a scope when a lease is lost, for the time of a ``with`` block."""
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lease was lost before the block was left, by the clock at that moment."""
+
+    def __enter__(self) -> Guard:
+        """Cancels the scope at once if the lease is already lost."""
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Ends the guard. Exceptions pass through."""
+
+
+class Lease(Protocol):
+    """The client's lease with one group. Once it is lost it stays lost; the client then gets a new one."""
+
+    @property
+    def state(self) -> str:
+        """One of :class:`LeaseState`, by the clock at this moment."""
+
+    @property
+    def is_deleted(self) -> bool:
+        """Whether it is lost because the primitive was deleted, which waits for the release."""
+
+    def remaining(self) -> float:
+        """Seconds until the lease is lost unless it is renewed; 0 if it is lost."""
+
+    def guard(self, scope: Cancellable) -> Guard:
+        """A context manager that cancels ``scope`` when the lease is lost."""
+
+    def hold(self) -> None:
+        """Makes the client renew the lease until each call has its :meth:`release`. Does no I/O."""
+
+    def release(self) -> None:
+        """Undoes one :meth:`hold`. A lease without holds and calls is not renewed for long."""
+
+
+class ClientPort(Protocol):
+    """What a handle needs of a client. Calls on one reference take effect in the order they were started.
+
+    A call without an outcome raises an error of ``primitives.errors``. While the session lives, the client
+    sends a command again until it is answered, and the command takes effect exactly once.
+    """
+
+    @property
+    def gathering(self) -> Gathering:
+        """While it has a step, commands and queries go to that, and primitives count as pinned."""
+
+    def send_transaction(self, slot: int, body: bytes, *, grants: bool) -> Awaitable[Answer]:
+        """Executes an encoded transaction. ``grants`` is like ``deferred`` of :meth:`command`. The answer's
+        code may also be UNKNOWN_PRIMITIVE."""
+
+    def forget(self, ref: Reference) -> None:
+        """Looks the name up again at its next use."""
+
+    def command(
+        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
+        partition: int | None = None, deferred: bool = False, carry_on: bool = False,
+    ) -> Awaitable[Answer]:
+        """Executes a command, and first creates the primitive if it does not exist. The answer's code is OK
+        or CONDITION. Await the result at once: the command may have started already.
+
+        ``key`` chooses the partition by its hash; otherwise it is ``partition``, or 0.
+
+        ``deferred``: the answer grants something and may come later. It is returned only while the lease that
+        the grant depends on is valid; otherwise SessionLost is raised. Call :meth:`lease` before the next
+        await to get that lease. If the caller is cancelled, the client withdraws the request, even if it was
+        granted. That delays the cancellation by at most a second, then it goes on in the background.
+
+        ``carry_on``: if the caller is cancelled, a command that has started is completed in the background.
+        """
+
+    def query(
+        self, ref: Reference, op: int, args: list[Any], body: bytes = b"", *, key: bytes | None = None,
+        partition: int | None = None, read: ReadLevel | None = None,
+    ) -> Awaitable[Answer | None]:
+        """Answers a query with the code OK or CONDITION, or with None if the primitive does not exist.
+        ``read`` None means :data:`LINEARIZABLE`. Await the result at once."""
+
+    def watch(
+        self, ref: Reference, *, after: Position | None = None, key: bytes | None = None,
+        prefix: bytes | None = None, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> WatchPort:
+        """The primitive's events after the position ``after``, or from now on. ``key`` or ``prefix``, both
+        encoded, limit them. ``previous`` adds the values that were replaced, ``progress`` an event whenever
+        the position moves without one. Buffers about ``buffer_bytes``. Does nothing until it is entered."""
+
+    async def delete(self, ref: Reference) -> bool:
+        """Deletes the primitive and returns whether this call did it. If the caller is cancelled, the
+        deletion goes on in the background."""
+
+    async def position(self, ref: Reference) -> Position | None:
+        """A position that covers all this client has seen of the primitive; None if it does not exist."""
+
+    async def partitions(self, ref: Reference) -> int | None:
+        """The number of partitions: 0 if the primitive is pinned, None if it does not exist."""
+
+    async def spread(
+        self, ref: Reference, keys: Sequence[bytes], *, create: bool = False
+    ) -> list[tuple[int, list[int]]] | None:
+        """The partitions that hold ``keys``, each with the indexes of its keys. Returns None if the primitive
+        does not exist and ``create`` is False."""
+
+    def clock_seconds(self) -> float:
+        """The time by the clock of the client's leases."""
+
+    def lease(self, ref: Reference, *, key: bytes = b"") -> Lease:
+        """The client's lease with the group of a pinned primitive, or of the partition with ``key``."""
+
+
+class Taking:
+    """The base of classes whose functions pass on what a call took. An exception between its arrival and the
+    caller would lose it, so Ctrl-C has to wait: see ``router/interrupts.py``."""
+
+    __slots__ = ()
+
+    _kinds: ClassVar[list[type]] = []
+    _observers: ClassVar[list[Callable[[type], object]]] = []
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        Taking._kinds.append(cls)
+        for observer in Taking._observers:
+            observer(cls)
+
+
+def announce_kinds(observer: Callable[[type], object]) -> None:
+    """Calls ``observer`` with each subclass of :class:`Taking`, those that are defined later included."""
+    Taking._observers.append(observer)
+    for kind in Taking._kinds:
+        observer(kind)
+
+
+class Handle(Taking):
+    """A client's access to one named primitive. Making a handle does no I/O: the first write creates the
+    primitive.
+
+    ``name`` has 1 to 512 bytes of UTF-8 and no control characters. It is normalized to NFC.
+    """
+
+    TYPE: ClassVar[int]
+    """The type's number on the wire.
+
+    :meta private:
+    """
+    NAME: ClassVar[str]
+    """The type's name, as in ``client.map``.
+
+    :meta private:
+    """
+    SETTING: ClassVar[str] = ""
+    """The opener's option that is the configuration, if the type has one: a number, or the ``kind`` of a
+    machine.
+
+    :meta private:
+    """
+    SETTING_DEFAULT: ClassVar[int | None] = None
+    """The number that a primitive has if its creator gave none; None: no number is the same.
+
+    :meta private:
+    """
+
+    __slots__ = ("_port", "_read", "_ref")
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
+        config: bytes | None = None, read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        self._port: Final = port
+        self._read: Final = check_read(read)
+        name = check_full_name(name)
+        if SEPARATOR in name:
+            if partitions:
+                raise ValueError(f"primitives that lie together have no partitions, not {partitions}")
+            partitions = 0
+        self._ref = Reference(check_namespace(namespace), name, self.TYPE, partitions, config)
+
+    @property
+    def name(self) -> str:
+        """The primitive's name, in NFC."""
+        return split_name(self._ref.name)[1]
+
+    @property
+    def together(self) -> str | None:
+        """The key of the primitives that it lies together with, or None."""
+        return split_name(self._ref.name)[0]
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the name; the default is the empty one."""
+        return self._ref.namespace
+
+    async def exists(self) -> bool:
+        """Returns whether the primitive exists. Raises TypeMismatch if the name has another type."""
+        not_in_transactions(self._port, "a transaction creates its primitives")
+        ref = self._ref
+        # What the client remembers of the name may be out of date. Other calls still rely on the handle's.
+        asked = Reference(ref.namespace, ref.name, ref.type, ref.partitions, ref.config)
+        self._port.forget(asked)
+        return await self._port.partitions(asked) is not None
+
+    async def delete(self) -> bool:
+        """Deletes the primitive and its contents. Returns whether this call did it.
+
+        Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
+        a group waits for that. Watches raise ``Deleted``. The next write creates a new primitive. Partitions
+        are deleted one after the other. If the call is cancelled, the deletion goes on in the background.
+        Raises TypeMismatch if the name has another type."""
+        not_in_transactions(self._port, "it removes the name: use clear(), or delete it afterwards")
+        return await self._port.delete(self._ref)
+
+    async def position(self) -> Position | None:
+        """Returns a position that covers all this client has seen of the primitive, or None if it does not
+        exist. Use it for ``Causal`` reads by other clients, or for ``watch(position=...)``."""
+        not_in_transactions(self._port, "it concerns the client: ask afterwards")
+        return await self._port.position(self._ref)
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError(f"{self!r} cannot be sent to another process: connect there, with quorate.connect")
+
+    def __repr__(self) -> str:
+        place = f"{self.namespace}/" if self.namespace else ""
+        return f"<{self.NAME} {place}{self.name}{'' if self.together is None else f' of {self.together}'}>"
+
+
+def check_partitions(partitions: int | None, pinned: bool) -> int | None:
+    """The number of partitions to ask for: 0 for pinned, None for the default. Raises TypeError or ValueError
+    for anything but 1 to ``PARTITIONS_MAX``, and if both arguments are given."""
+    if partitions is None:
+        return 0 if pinned else None
+    if pinned:
+        raise ValueError("a pinned primitive has no partitions to choose")
+    if type(partitions) is not int:
+        raise TypeError(f"partitions is an int, not {type(partitions).__name__}")
+    if not 1 <= partitions <= PARTITIONS_MAX:
+        raise ValueError(f"partitions is 1 to {PARTITIONS_MAX}, not {partitions}")
+    return partitions
+
+
+def check_int64(number: int, what: str) -> int:
+    """Returns ``number``. Raises TypeError, which names it as ``what``, unless it is a signed 64-bit int."""
+    if type(number) is not int:
+        raise TypeError(f"{what} is an int, not {type(number).__name__}")
+    if not INT_MIN <= number <= INT_MAX:
+        raise TypeError(f"{what} is an integer beyond 64 bits")
+    return number
+
+
+def check_revision(revision: int, what: str = "revision") -> int:
+    """Returns ``revision``. Raises TypeError or ValueError, which name it as ``what``, unless it is a 64-bit
+    int from 0."""
+    if check_int64(revision, what) < 0:
+        raise ValueError(f"a {what} is not negative, as {revision} is")
+    return revision
+
+
+async def together(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
+    """Runs ``calls`` concurrently and returns their results in order. The first error cancels the others and
+    is raised itself, without an exception group."""
+    if len(calls) <= 1:
+        return [await call() for call in calls]
+    results: dict[int, T] = {}
+    errors: list[Exception] = []
+
+    async def run(at: int) -> None:
+        try:
+            results[at] = await calls[at]()
+        except Exception as error:
+            errors.append(error)
+            group.cancel_scope.cancel()
+
+    async with anyio.create_task_group() as group:
+        for at in range(len(calls)):
+            group.start_soon(run, at)
+    if errors:
+        raise errors[0]
+    return [results[at] for at in range(len(calls))]
+
+
+publish(Causal, ReadLevel, Stale)

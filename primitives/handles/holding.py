@@ -1,0 +1,337 @@
+"""What locks and leaderships have in common: a client holds them under a lease until it releases them."""
+
+from __future__ import annotations
+
+import sys
+from contextlib import ExitStack, suppress
+from types import TracebackType
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, NamedTuple, Self, TypeVar
+
+import anyio
+
+from quorate.primitives.errors import Code, InvariantViolation, QuorateError, SessionLost
+from quorate.primitives.handles.blocks import BlockScope, block_scope
+from quorate.primitives.handles.callers import Entry, OpenBlocks, current_callers
+from quorate.primitives.handles.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.public import publish
+from quorate.primitives.wire.records import Answer
+from quorate.primitives.wire.together import split_name
+
+RELEASE_SECONDS: Final = 1.0
+"""How long leaving a cancelled block may wait for the release."""
+
+RELEASED: Final = "released"
+"""The state after a release."""
+
+
+class BoundEntries(dict[bytes, Lease]):
+    """By key: the leases that are kept alive for entries that a handle bound to the session."""
+
+    __slots__ = ()
+
+    def keep(self, key: bytes, lease: Lease) -> None:
+        """Keeps the lease for an entry that was bound just now."""
+        lease.hold()
+        self.drop(key)
+        self[key] = lease
+
+    def drop(self, key: bytes) -> None:
+        """Releases the lease of an entry that was removed or set again."""
+        lease = self.pop(key, None)
+        if lease is not None:
+            lease.release()
+
+
+class Interrupted(Exception):
+    """Ends a block for another thread, whose own block was left by Ctrl-C or the program's exit. That is no
+    failure of what the block did."""
+
+
+class _BlockGuard:
+    """Cancels a block when a lease is lost, except while a release is under way or done."""
+
+    __slots__ = ("_entered", "_guard", "_lease", "_scope")
+
+    def __init__(self, lease: Lease, scope: Cancellable) -> None:
+        self._lease: Final = lease
+        self._scope: Final = scope
+        self._entered: Final = ExitStack()
+        self.start()
+
+    def start(self) -> None:
+        """Cancels the block at once if the lease is lost already."""
+        self._guard = self._entered.enter_context(self._lease.guard(self._scope))
+
+    def stop(self) -> None:
+        """May be repeated."""
+        self._entered.close()
+
+    @property
+    def lost(self) -> bool:
+        """Whether the lease was lost while the block was guarded."""
+        return self._guard.lost
+
+
+class Held(Taking):
+    """A lock or leadership, held until it is released or its lease is lost.
+
+    ``async with held:`` runs a block and then releases. If the lease is lost, or the primitive deleted, the
+    block is cancelled and SessionLost raised. It can be entered once.
+    """
+
+    WHAT: ClassVar[str]
+    """In messages, before the primitive's name: ``the lock``.
+
+    :meta private:
+    """
+
+    __slots__ = ("_guard", "_holds_lease", "_lease", "_port", "_reason", "_ref", "_released", "_scope",
+                 "token")
+
+    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease) -> None:
+        self._port: Final = port
+        self._ref: Final = ref
+        self._lease: Final = lease
+        self._released = False
+        self._holds_lease = True
+        """Whether this object has yet to release the lease."""
+        lease.hold()
+        self._scope: BlockScope | None = None
+        """Cancels its block. None until that is entered."""
+        self._reason: Exception | None = None
+        """Why its block was cancelled, unless the lease was lost."""
+        self._guard: _BlockGuard | None = None
+        """While its block runs."""
+        self.token: Final = token
+        """The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
+        which must reject lower tokens: a client may be paused and act after its lease was lost."""
+
+    @property
+    def state(self) -> str:
+        """``connected``, ``suspended`` (not confirmed for a while, but still held), ``lost`` or ``released``,
+        by the clock at this moment."""
+        return RELEASED if self._released else self._lease.state
+
+    @property
+    def lost(self) -> bool:
+        """Whether it was lost before it was released."""
+        return self.state == LeaseState.LOST
+
+    def remaining(self) -> float:
+        """Seconds for which it is certainly still held, even if the cluster cannot be reached; 0 if it is
+        lost or released."""
+        return 0.0 if self._released else self._lease.remaining()
+
+    async def release(self) -> bool:
+        """Releases it and waits for the cluster. Returns False if it was already lost or released.
+
+        If the call is cancelled, the release goes on in the background. In a block, the rest of the block is
+        no longer cancelled when the lease is lost.
+        """
+        if self._lease.is_deleted and not self._released and self._port.gathering.step is None:
+            await self._release_deleted()
+        if not self._begin_release():
+            return False
+        try:
+            answer = await self._send_release()
+        except SessionLost:
+            return False
+        except Exception:
+            self._undo_release()
+            raise
+        finally:
+            if self._released:
+                self._release_lease()
+        return answer.code == Code.OK
+
+    async def _release_deleted(self) -> None:
+        """Lets the deletion that waits for this grant go on. The grant stays lost."""
+        try:
+            with suppress(QuorateError):  # The client also lets go by itself, once the lease is released.
+                await self._send_release()
+        finally:
+            self._release_lease()
+
+    def _begin_release(self) -> bool:
+        """Counts it as released from now on. Returns False if it was already lost or released."""
+        if self._released:
+            return False
+        if self._lease.state == LeaseState.LOST:
+            self._release_lease()
+            return False
+        self._released = True
+        if self._guard is not None:
+            self._guard.stop()
+        return True
+
+    def _undo_release(self) -> None:
+        """Counts it as held again, because the release has failed."""
+        self._released = False
+        if self._guard is not None:
+            self._guard.start()
+
+    @property
+    def _called(self) -> str:
+        """The primitive's name, in messages."""
+        return split_name(self._ref.name)[1]
+
+    async def _send_release(self) -> Answer:
+        """Sends the command that releases it. The answer's code is OK if it was held. If the call is
+        cancelled, the command goes on in the background."""
+        raise NotImplementedError
+
+    def _release_lease(self) -> None:
+        """Releases the lease, under which this object holds nothing any more. If :meth:`release` has failed,
+        the cluster releases the grant when the lease ends."""
+        if self._holds_lease:
+            self._holds_lease = False
+            self._lease.release()
+
+    async def _release_after_success(self) -> None:
+        """Releases it after a block without an error, shielded from cancellation for ``RELEASE_SECONDS``."""
+        with anyio.move_on_after(RELEASE_SECONDS, shield=True) as shelter:
+            await self.release()
+        if shelter.cancelled_caught:
+            # The release goes on in the background. This command is applied after it, so its answer shows
+            # that it is done.
+            await self._send_release()
+
+    async def _release_after_error(self, error: BaseException) -> None:
+        """Releases it while the block's ``error`` propagates. An error of the release does not replace
+        that."""
+        with suppress(QuorateError), anyio.move_on_after(RELEASE_SECONDS, shield=True):
+            await self.release()
+
+    @property
+    def _is_taken_away(self) -> bool:
+        """Whether another client has ended it, so that ``remaining()`` may have promised more time."""
+        return self._lease.is_deleted or self._reason is not None
+
+    def _deleted(self) -> QuorateError:
+        """The error of a block whose primitive was deleted."""
+        return SessionLost(f"{self.WHAT} {self._called!r} is lost: the primitive was deleted")
+
+    def _cancel_block(self, reason: Exception) -> None:
+        """Cancels the block, which then raises ``reason``. Does nothing outside of the block."""
+        if self._scope is not None and self._guard is not None:
+            self._reason = reason
+            self._scope.cancel()
+
+    async def __aenter__(self) -> Self:
+        """Starts to guard the block. Returns itself."""
+        if self._scope is not None:
+            raise RuntimeError(f"{self.WHAT} that was granted is for one block")
+        self._scope = block_scope()
+        self._scope.__enter__()
+        self._guard = _BlockGuard(self._lease, self._scope)
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
+        scope, guard, self._guard = self._scope, self._guard, None
+        if scope is None or guard is None:
+            raise RuntimeError("a block that was not entered cannot be left")
+        try:
+            try:
+                guard.stop()
+                if scope.__exit__(kind, error, trace):
+                    error = None
+                if error is None and self._reason is not None:
+                    raise self._reason
+                if error is None and guard.lost:
+                    if self._lease.is_deleted:
+                        raise self._deleted()
+                    raise SessionLost(f"the lease under which {self.WHAT} {self._called!r} was held is lost")
+            except BaseException as raised:
+                await self._release_after_error(raised)
+                raise
+            if error is not None:
+                await self._release_after_error(error)
+                return False
+            await self._release_after_success()
+            return kind is not None
+        finally:
+            self._release_lease()
+
+    def __repr__(self) -> str:
+        return f"<grant {self.token} of {self._called!r}, {self.state}>"
+
+
+class Holder(NamedTuple):
+    """The holder of a lock."""
+
+    session: int
+    """The number of the holder's session in the lock's group. ``quorate session ls`` shows it."""
+    token: int
+    """The grant's fencing token."""
+
+
+H = TypeVar("H", bound=Held)
+
+
+def missing_from_lock(lock: object, name: str) -> AttributeError:
+    """The error for an attribute that a lock does not have. In most systems, the lock has ``release``."""
+    text = f"{type(lock).__name__!r} object has no attribute {name!r}"
+    if name == "release":
+        text += ": release the grant that acquire() returned, or write a `with` block"
+    return AttributeError(text, name=name, obj=lock)
+
+
+class Acquirer(Taking, Generic[H]):
+    """Acquires locks, by calls or by ``async with lock as grant``."""
+
+    __slots__ = ()
+
+    _blocks: OpenBlocks[H]
+
+    async def _ask(self, *, wait: bool) -> H | None:
+        """Asks for the lock. Returns None if ``wait`` is False and another client holds it or waits for
+        it."""
+        raise NotImplementedError
+
+    async def acquire(self) -> H:
+        """Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
+
+        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many clients wait. A
+        cancelled call leaves neither a waiter nor a grant behind, which may take up to a second.
+        """
+        grant = await self._ask(wait=True)
+        if grant is None:
+            raise InvariantViolation("a deferred request for a lock was answered without a grant")
+        return grant
+
+    async def try_acquire(self) -> H | None:
+        """Returns the grant if the lock is free, or None if another client holds it or waits for it. A
+        cancelled call leaves no grant behind."""
+        return await self._ask(wait=False)
+
+    async def __aenter__(self) -> H:
+        """Acquires the lock for a block; see :meth:`acquire`."""
+        entry: Entry[H] = Entry(sys._getframe(1), current_callers()[-1])
+        grant = await (await self.acquire()).__aenter__()
+        self._blocks.add(entry, grant)
+        return grant
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
+        grant = self._blocks.leave(sys._getframe(1), current_callers()[-1])
+        return await grant.__aexit__(kind, error, trace)
+
+    if not TYPE_CHECKING:  # Type checkers find these mistakes themselves.
+
+        def __getattr__(self, name: str) -> Any:
+            raise missing_from_lock(self, name)
+
+        def __enter__(self) -> Any:
+            raise TypeError(f"a plain `with` cannot wait: write `async with` for {self!r}")
+
+        def __exit__(self, *_: object) -> None:
+            """Python asks for it before it calls ``__enter__``."""
+
+
+publish(Holder)

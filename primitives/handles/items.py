@@ -1,0 +1,78 @@
+"""Iterators that tasks share, or that a program can end from outside of their loop."""
+
+from __future__ import annotations
+
+from types import TracebackType
+from typing import Final, Generic, Self, TypeVar
+
+import anyio
+
+from quorate.primitives.handles.handle import Taking
+
+T = TypeVar("T")
+
+
+class Turns:
+    """A lock for the tasks that share an iterator: one of them at a time reads the next page. It needs an
+    event loop only while tasks wait for it."""
+
+    __slots__ = ("_ended", "_is_taken")
+
+    def __init__(self) -> None:
+        self._is_taken = False
+        self._ended: anyio.Event | None = None
+        """Set at the end of the present turn; None if no task waits for that."""
+
+    async def __aenter__(self) -> None:
+        """Waits until no other task has its turn."""
+        while self._is_taken:
+            if self._ended is None:
+                self._ended = anyio.Event()
+            await self._ended.wait()
+        self._is_taken = True
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Ends the turn."""
+        self._is_taken = False
+        if self._ended is not None:
+            self._ended.set()
+            self._ended = None
+
+
+class Items(Taking, Generic[T]):
+    """Items for an ``async for`` loop, until :meth:`close` is called. Several tasks may share it."""
+
+    __slots__ = ("_is_closed", "_waiting")
+
+    def __init__(self) -> None:
+        self._is_closed = False
+        self._waiting: Final[set[anyio.CancelScope]] = set()
+        """A scope for each call that waits for an item."""
+
+    def close(self) -> None:
+        """Ends the iteration. A loop that waits for an item ends at once, and one that works on an item ends
+        after it."""
+        self._is_closed = True
+        for scope in self._waiting:
+            scope.cancel()
+
+    def __aiter__(self) -> Self:
+        """Returns itself."""
+        return self
+
+    async def __anext__(self) -> T:
+        """Waits for the next item."""
+        if not self._is_closed:
+            with anyio.CancelScope() as scope:
+                self._waiting.add(scope)
+                try:
+                    return await self._next()
+                finally:
+                    self._waiting.discard(scope)
+        raise StopAsyncIteration
+
+    async def _next(self) -> T:
+        """Waits for the next item. Leaves nothing behind if it is cancelled."""
+        raise NotImplementedError

@@ -1,0 +1,66 @@
+"""Client calls that wait until a lease of a key space has ended with all its entries.
+
+A command removes only a slice of a lease's entries, and timers remove the others. These calls poll until
+that is done, which works at every level of the cluster.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+
+import anyio
+
+from quorate.primitives.errors import Code
+from quorate.primitives.types.etcd import machine as etcd_machine
+from quorate.primitives.types.etcd.handle_reading import Query
+from quorate.primitives.types.etcd.wire import encode_keys
+from quorate.primitives.types.kv import machine as kv_machine
+from quorate.primitives.types.kv.machine_leases import WHOLE
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import U64, Answer
+
+POLL_S: Final = 0.01
+
+
+def is_whole(revoked: Answer) -> bool:
+    """Whether the answer to an etcd key space's REVOKE says that no entry is left."""
+    return revoked.code == Code.OK and revoked.result[U64.size :] == WHOLE
+
+
+async def wait_for_kv_lease(query: Query, lease: int) -> None:
+    """Waits until an ended lease of a ``kv`` key space has no entries."""
+    args = [lease, b"", 1, False]
+    while _has_keys(await query(kv_machine.QueryOp.LEASE_KEYS, args, b"")):  # noqa: ASYNC110  # It is remote.
+        await anyio.sleep(POLL_S)
+
+
+async def wait_for_etcd_lease(query: Query, lease: int) -> None:
+    """Waits until an ended lease of an etcd key space has no entries, or another lease has its id."""
+    while _has_keys(await query(etcd_machine.QueryOp.LEASE_KEYS, [lease, 1], encode_keys(b""))):
+        if await _exists(query, lease):
+            return
+        await anyio.sleep(POLL_S)
+
+
+async def grant_etcd_lease(
+    command: Callable[[int, list[Any]], Awaitable[Answer]], query: Query, lease: int, ttl_s: int
+) -> Answer:
+    """Sends GRANT, and repeats it while an ended lease with entries still has the id."""
+    while True:
+        answer = await command(etcd_machine.Op.GRANT, [lease, ttl_s])
+        if answer.code == Code.OK or await _exists(query, lease):
+            return answer
+        await anyio.sleep(POLL_S)
+
+
+async def _exists(query: Query, lease: int) -> bool:
+    answer = await query(etcd_machine.QueryOp.LEASE, [lease], b"")
+    return answer is not None and answer.code == Code.OK
+
+
+def _has_keys(page: Answer | None) -> bool:
+    if page is None:
+        return False
+    rows, more = decode_page(page.result)
+    return more or bool(rows)

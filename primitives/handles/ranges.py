@@ -1,0 +1,333 @@
+"""Client calls about the order of a sorted map or set: neighbours, ranges in pages, and generated keys.
+
+Keys are spread over partitions by their hash. So whatever concerns the order asks all partitions, and merges
+their answers. With one partition, as is the default, that is a single request.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from math import isqrt
+from operator import itemgetter
+from typing import Any, Final, Generic, TypeVar
+
+from quorate.primitives.errors import Code, Compacted, Deleted, TooLarge
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, together
+from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.many import everywhere, partition_of
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.sorted_entries import PREFIX_BYTES_MAX, Op, QueryOp, numbered
+from quorate.primitives.wire.codec import Key, encode_key
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64, Answer
+from quorate.primitives.wire.together import shown_name
+
+T = TypeVar("T")
+Row = tuple[bytes, bytes]
+"""An encoded key, and the entry's content."""
+
+
+@dataclass(frozen=True, slots=True)
+class Page(Generic[T]):
+    """A part of a range, in order, as it was at one position."""
+
+    items: tuple[T, ...]
+    """Keys with their values, or elements. There may be none."""
+    position: Position
+    """Where the page was read: it shows all changes up to there, and no later one. Pass it to ``watch`` to
+    follow what changes from there on."""
+
+
+_EMPTY: Final = ("", b"")
+
+
+@dataclass(frozen=True, slots=True)
+class Bounds:
+    """A range of encoded keys, from ``start`` to before ``end``; empty: no bound."""
+
+    start: bytes = b""
+    end: bytes = b""
+
+    @classmethod
+    def between(cls, start: Key | None, end: Key | None) -> Bounds:
+        """From the key ``start`` to before the key ``end``; None: no bound."""
+        return cls(*(b"" if key is None else encode_key(key) for key in (start, end)))
+
+    @classmethod
+    def chosen(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
+        """Those of a range, or of a prefix. Raises ValueError if both are given."""
+        if prefix is None:
+            return cls.between(start, end)
+        if start is not None or end is not None:
+            raise ValueError("a range has a prefix or bounds, not both")
+        return cls.with_prefix(prefix)
+
+    @classmethod
+    def to_remove(cls, start: Key | None, end: Key | None, prefix: str | bytes | None) -> Bounds:
+        """Those of a range, or of a prefix. Raises ValueError if nothing is given."""
+        if start is None and end is None and prefix is None:
+            raise ValueError("name a range or a prefix; clear() removes everything")
+        if prefix in _EMPTY or (start in _EMPTY and end is None):
+            what = "prefix" if start is None else "start"
+            raise ValueError(f"the {what} is empty, which means all texts; clear() removes everything")
+        return cls.chosen(start, end, prefix)
+
+    @classmethod
+    def with_prefix(cls, prefix: str | bytes) -> Bounds:
+        """All keys of the prefix's type that begin with it."""
+        data = _encoded_prefix(prefix)
+        stem = data.rstrip(b"\xff")
+        return cls(data, stem[:-1] + bytes((stem[-1] + 1,)))
+
+    @classmethod
+    def beside(cls, key: Key, *, below: bool, itself: bool) -> Bounds:
+        """The keys below or above ``key``, or also the key itself."""
+        data = encode_key(key)
+        if below:
+            return cls(b"", _behind(data) if itself else data)
+        return cls(data if itself else _behind(data), b"")
+
+
+def _behind(key: bytes) -> bytes:
+    """The first key after ``key``."""
+    return key + b"\x00"
+
+
+def _encoded_prefix(prefix: str | bytes) -> bytes:
+    if type(prefix) is not str and type(prefix) is not bytes:
+        raise TypeError(f"a prefix is str or bytes, not {type(prefix).__name__}")
+    return encode_key(prefix)
+
+
+def refuse_revision_of_missing(ref: Reference, revision: int | None) -> None:
+    """Raises Compacted for a revision above 0 of a key space that does not exist. An empty result would
+    claim that it had no entries then."""
+    if revision:
+        raise Compacted(
+            f"revision {revision} of {shown_name(ref.name)} is gone: the key space does not exist, since it"
+            " was deleted or is newer than the backup that was restored; read everything anew"
+        )
+
+
+class Ranges(Generic[T]):
+    """Iterates over the pages of a range, and merges those of all partitions. ``made`` turns a row into an
+    item.
+
+    Each page is read anew from where the last one ended. It ends at the first key behind which a partition
+    has more entries than it sent.
+
+    A type that keeps earlier revisions, in one partition, gives the ``revision`` to read, 0 for the present
+    one. Then all pages show the same revision.
+    """
+
+    __slots__ = ("_bounds", "_left", "_made", "_port", "_position", "_read", "_ref", "_reverse", "_revision",
+                 "_turning", "_values")
+
+    def __init__(
+        self, port: ClientPort, ref: Reference, made: Callable[[bytes, bytes], T], bounds: Bounds, *,
+        values: bool, limit: int | None, reverse: bool, read: ReadLevel, revision: int | None = None,
+    ) -> None:
+        if limit is not None and type(limit) is not int:
+            raise TypeError(f"limit is an int, not {type(limit).__name__}")
+        if limit is not None and limit < 0:
+            raise ValueError(f"limit is a number from 0, not {limit}")
+        self._port: Final = port
+        self._ref: Final = ref
+        self._made: Final = made
+        self._values: Final = values
+        self._reverse: Final = reverse
+        self._read: Final = read
+        self._left = limit
+        self._bounds: Bounds | None = bounds
+        """The rest of the range; None when all is read."""
+        self._revision = revision
+        self._position: Position | None = None
+        self._turning: Final = Turns()
+
+    def __aiter__(self) -> Ranges[T]:
+        """Returns itself."""
+        return self
+
+    async def __anext__(self) -> Page[T]:
+        """Reads the next page."""
+        async with self._turning:
+            page = await self._next()
+            while not page.items and self._bounds is not None and self._left != 0:
+                page = await self._next()
+            return page
+
+    async def _next(self) -> Page[T]:
+        bounds = self._bounds
+        if bounds is None or self._left == 0:
+            raise StopAsyncIteration
+        partitions = await self._port.partitions(self._ref)
+        if partitions is None and self._position is None:
+            refuse_revision_of_missing(self._ref, self._revision)
+            raise StopAsyncIteration
+        count = max(1, partitions or 0)
+        wanted = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
+        # Each partition holds about the same share of the page. A few more rows save another page.
+        share = wanted // count
+        rows_max = min(wanted, share + isqrt(share) + 3)
+        args = [bounds.start, bounds.end, rows_max, self._values, self._reverse]
+        if self._revision is not None:
+            args.append(self._revision)
+        answers = await together([partial(self._ask, number, args) for number in range(count)])
+        if self._revision == 0:
+            self._revision = answers[0].revision
+        rows, self._bounds = _merged(answers, bounds, wanted, reverse=self._reverse)
+        if self._revision is not None and rows and not rows[-1][1]:
+            rows.pop()  # It only says where the next page begins.
+        if self._left is not None:
+            self._left -= len(rows)
+        self._position = await self._reached(answers)
+        return Page(tuple([self._made(*row) for row in rows]), self._position)
+
+    async def _ask(self, partition: int, args: list[Any]) -> Answer:
+        answer = await self._port.query(
+            self._ref, QueryOp.RANGE, args, partition=partition, read=self._read
+        )
+        if answer is None:
+            raise self._deleted()
+        return answer
+
+    async def _reached(self, answers: list[Answer]) -> Position:
+        """The position of these answers, one for each partition."""
+        last, now = self._position, await self._port.position(self._ref)
+        if now is None or now.partitions != len(answers) or (last and last.primitive != now.primitive):
+            raise self._deleted()
+        revisions = [answer.revision for answer in answers] if self._revision is None else [self._revision]
+        return Position.at(now.cluster, now.primitive, revisions)
+
+    def _deleted(self) -> Deleted:
+        return Deleted(f"{shown_name(self._ref.name)} was deleted while a range of it was read")
+
+
+def _merged(
+    answers: list[Answer], bounds: Bounds, rows_max: int, *, reverse: bool
+) -> tuple[list[Row], Bounds | None]:
+    """Joins the partitions' pages to one. Also returns the range behind it, or None if nothing follows."""
+    rows: list[Row] = []
+    ends: list[bytes] = []
+    for answer in answers:
+        found, more = decode_page(answer.result)
+        rows += found
+        if more:
+            ends.append(found[-1][0])
+    if len(answers) > 1:
+        rows.sort(key=itemgetter(0), reverse=reverse)
+    if len(rows) > rows_max:
+        ends.append(rows[rows_max - 1][0])
+    if not ends:
+        return rows, None
+    if reverse:
+        last = max(ends)
+        return [row for row in rows if row[0] >= last], Bounds(bounds.start, last)
+    last = min(ends)
+    return [row for row in rows if row[0] <= last], Bounds(_behind(last), bounds.end)
+
+
+class Items(Generic[T]):
+    """Iterates over the items of :class:`Ranges`. It needs no closing. Tasks may share it: each item goes to
+    one."""
+
+    __slots__ = ("_pages", "_ready", "_turning")
+
+    def __init__(self, pages: Ranges[T]) -> None:
+        self._pages: Final = pages
+        self._ready: deque[T] = deque()
+        self._turning: Final = Turns()
+
+    def __aiter__(self) -> Items[T]:
+        """Returns itself."""
+        return self
+
+    async def __anext__(self) -> T:
+        """Returns the next item."""
+        while not self._ready:
+            async with self._turning:
+                if not self._ready:  # Else another task has read the page.
+                    self._ready.extend((await self._pages.__anext__()).items)
+        return self._ready.popleft()
+
+
+async def find_end(
+    port: ClientPort, ref: Reference, bounds: Bounds, *, last: bool, values: bool, read: ReadLevel
+) -> Row | None:
+    """Returns the first or the last entry of a range, or None."""
+    ends = await _ends(port, ref, bounds, last=last, values=values, read=read)
+    return ends[0][1] if ends else None
+
+
+async def _ends(
+    port: ClientPort, ref: Reference, bounds: Bounds, *, last: bool, values: bool, read: ReadLevel
+) -> list[tuple[int, Row]]:
+    """The first or the last entry of each partition that has one, with its partition. The one to find is the
+    first of them."""
+    args = [bounds.start, bounds.end, 1, values, last]
+    answers = await everywhere(
+        port, ref, lambda at: port.query(ref, QueryOp.RANGE, args, partition=at, read=read)
+    )
+    pages = [(at, decode_page(answer.result)[0]) for at, answer in enumerate(answers) if answer is not None]
+    return sorted([(at, rows[0]) for at, rows in pages if rows], key=lambda end: end[1][0], reverse=last)
+
+
+async def pop_end(port: ClientPort, ref: Reference, *, last: bool) -> Row | None:
+    """Removes the first or the last entry and returns it, or None.
+
+    With several partitions, the entry is the end of its partition, and lies before the ends of all others, as
+    they were read. If others have removed it meanwhile and no other such entry is left, this reads again.
+    """
+    while True:
+        partitions = await port.partitions(ref)
+        if partitions is None:
+            return None
+        partition, bounds = 0, Bounds()
+        if partitions:
+            ends = await _ends(port, ref, bounds, last=last, values=False, read=LINEARIZABLE)
+            if not ends:
+                return None
+            partition = ends[0][0]
+            if len(ends) > 1:
+                other = ends[1][1][0]
+                bounds = Bounds(other, b"") if last else Bounds(b"", other)
+        answer = await port.command(ref, Op.POP, [bounds.start, bounds.end, last], partition=partition)
+        if answer.code == Code.OK:
+            return decode_page(answer.result)[0][0]
+        if not partitions and not answer.result:
+            return None
+
+
+async def append(
+    port: ClientPort, ref: Reference, prefix: str | bytes, more: list[Any], body: bytes = b"", *,
+    deferred: bool = False,
+) -> bytes:
+    """Sets an entry with a generated key, and returns that. ``more`` are the arguments after the number.
+
+    A pinned primitive chooses the number in the same command. Otherwise the partition of the prefix chooses
+    it, and the partition of the key sets the entry."""
+    data = _encoded_prefix(prefix)
+    if len(data) > PREFIX_BYTES_MAX + 1:
+        raise TooLarge(f"a prefix of {len(data) - 1} bytes; at most {PREFIX_BYTES_MAX} are allowed")
+    chooser = await partition_of(port, ref, data)
+    is_pinned = not await port.partitions(ref)
+    while True:
+        number, partition = 0, chooser
+        if not is_pinned:
+            chosen = await port.command(ref, Op.NUMBER, [], partition=chooser)
+            number = int(U64.unpack(chosen.result)[0])
+            partition = await partition_of(port, ref, numbered(data, number))
+        answer = await port.command(
+            ref, Op.APPEND, [data, number, *more], body, partition=partition, deferred=deferred
+        )
+        if answer.code == Code.OK:
+            return answer.result
+
+
+publish(Page)

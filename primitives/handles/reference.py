@@ -1,0 +1,45 @@
+"""What a handle and its client know about a primitive."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from quorate.primitives.wire.ids import PrimitiveId, SlotId
+
+
+class Resolved(NamedTuple):
+    """The primitive that a name stood for."""
+
+    primitive: PrimitiveId
+    spread: int
+    config: bytes
+
+
+class Reference:
+    """Names a primitive, and has what the client has found out about it.
+
+    The handle sets the first five fields, and they never change. ``partitions`` is the number to create the
+    primitive with: 0 for pinned, None for ``PARTITIONS_DEFAULT``. With a ``config``, an existing primitive
+    must have the same partitions and configuration; None accepts any. The client sets the other fields when
+    it resolves the name.
+    """
+
+    __slots__ = ("config", "last", "name", "namespace", "partitions", "primitive", "slots", "spread", "type")
+
+    def __init__(
+        self, namespace: str, name: str, type: int, partitions: int | None, config: bytes | None
+    ) -> None:
+        self.namespace: Final = namespace
+        self.name: Final = name
+        self.type: Final = type
+        self.partitions: Final = partitions
+        self.config: Final = config
+        self.primitive: PrimitiveId | None = None
+        """Its id, or None before the name is resolved."""
+        self.spread: int | None = None
+        """Its number of partitions, 0 if pinned, or None before the name is resolved."""
+        self.last: Resolved | None = None
+        """The primitive that the name was last resolved to. It stays when that is deleted, since grants may
+        still belong to it."""
+        self.slots: list[SlotId | None] = []
+        """The slots of its partitions; None for those not needed yet."""

@@ -1,0 +1,80 @@
+"""The steps of transactions, as users write them, and their error."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any, Final, Generic, ParamSpec, TypeVar, overload
+
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.public import publish
+
+P = ParamSpec("P")
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+
+
+class NotApplied(QuorateError):
+    """No step of a transaction took effect, because one of them failed: ``index`` says which, from 0. If the
+    step did not just miss its condition, its own error is the ``__cause__``."""
+
+    def __init__(self, text: str, index: int = 0) -> None:
+        super().__init__(text)
+        self.index: Final = index
+
+
+class Step(Generic[T_co]):
+    """A call that has not been made yet, from :func:`step`. Any number of transactions may use it."""
+
+    __slots__ = ("arguments", "method", "options", "owner")
+
+    def __init__(
+        self, owner: Any, method: Callable[..., Any], arguments: tuple[Any, ...], options: Mapping[str, Any]
+    ) -> None:
+        """``owner`` is the handle or grant that ``method`` uses."""
+        self.owner: Final = owner
+        self.method: Final = method
+        self.arguments: Final = arguments
+        self.options: Final = options
+
+    def __repr__(self) -> str:
+        return f"{self.method.__name__}() of {self.owner!r}"
+
+
+@overload
+def step(method: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs) -> Step[T]: ...
+@overload
+def step(method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Step[T]: ...
+def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
+    """Returns a step for ``transact``: a method of a handle, a task or a grant, with its arguments, as in
+    ``step(shipping.submit, order, priority=5)``. Type checkers check the arguments, and know the result."""
+    owner = getattr(method, "__self__", None)
+    if owner is None or not callable(method):
+        raise TypeError(
+            f"a step is a method with its arguments apart, such as step(stock.add, -1), not {method!r}"
+        )
+    return Step(owner, method, args, kwargs)
+
+
+def to_step(given: Step[Any] | tuple[Any, ...]) -> Step[Any]:
+    """Returns a step as it is, or the step of a tuple with a method and its arguments."""
+    if isinstance(given, Step):
+        return given
+    if not isinstance(given, tuple) or not given:
+        raise TypeError(
+            f"a step is quorate.step(stock.add, -1) or (stock.add, -1), not {given!r}: {_remedy(given)}"
+        )
+    return step(*given)
+
+
+def _remedy(given: object) -> str:
+    """Says how to correct an argument of ``transact`` that is no step."""
+    if isinstance(given, list):
+        return "write * before a list of steps"
+    if callable(given):
+        return "put the method and its arguments in parentheses"
+    if isinstance(given, Awaitable):
+        return "do not call the method"
+    return "do not call the method; if you did, that call has taken effect by itself"
+
+
+publish(NotApplied, Step)

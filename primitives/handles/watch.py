@@ -1,0 +1,265 @@
+"""The parts of watches that need no event loop: events, how each type decodes them, and initial listings.
+
+``watching.py`` has the watches that users call.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from types import TracebackType
+from typing import Any, Final, NamedTuple, Protocol
+
+from quorate.primitives.public import publish
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX
+from quorate.primitives.wire.position import Position
+
+BUFFER_BYTES: Final = 4 << 20
+"""The default size of a watch's buffer."""
+PROGRESS: Final = 0
+"""Only clients use this kind: the position moved without an event."""
+
+KIND_NAMES: Final[Mapping[int, str]] = {
+    PROGRESS: "progress",
+    EventKind.PUT: "put",
+    EventKind.REMOVED: "removed",
+    EventKind.EXPIRED: "expired",
+    EventKind.CLEARED: "cleared",
+    EventKind.DELETED: "deleted",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """One event of a watch. ``kind`` is one of:
+
+    - ``put``: the key has a new value.
+    - ``removed``: a client removed the key.
+    - ``expired``: the key's time to live ended, or the session that it was bound to.
+    - ``cleared``: all keys of the partition were removed at once.
+    - ``listed``: no change; the entry existed when the watch began.
+    - ``progress``: no change; the watch's position has moved on.
+
+    Some types have kinds of their own.
+    """
+
+    kind: str
+    key: Any = None
+    """None if the event concerns all keys, or the type has none."""
+    value: Any = None
+    """The new value; None if the key was removed."""
+    previous: Any = None
+    """The value before the change, if the watch asked for it and the history still has it."""
+    revision: int = 0
+    """The revision of the change. It only grows within a partition; revisions of two partitions do not
+    compare."""
+    partition: int = 0
+    """The partition of the change. ``cleared`` concerns the keys whose events had the same partition."""
+
+
+class StreamEvent(NamedTuple):
+    """An event whose key and values are not decoded yet."""
+
+    partition: int
+    revision: int
+    number: int
+    """Its number among the events of that revision."""
+    kind: int
+    """One of :class:`EventKind`, the type's own, or ``PROGRESS``."""
+    key: bytes = b""
+    value: bytes = b""
+    previous: bytes | None = None
+
+
+class WatchPort(Protocol):
+    """The events of one primitive, all partitions merged: each event once, those of one partition in order.
+    It continues by itself after lost connections and changes of leaders.
+
+    When the watch ends, ``pop`` and ``next`` first return the remaining events and then raise the reason. For
+    one task.
+    """
+
+    @property
+    def existed(self) -> bool:
+        """Whether the primitive existed when the watch was entered. If not, the watch starts with the first
+        event after its creation."""
+
+    @property
+    def is_here(self) -> bool:
+        """Whether the caller is in the client's thread. Only that thread may take events."""
+
+    @property
+    def position(self) -> Position | None:
+        """The position after the last event taken, or later if no event for this watch follows until there.
+        None while the primitive does not exist."""
+
+    async def __aenter__(self) -> WatchPort:
+        """Waits until the watch is active: it includes every change made from then on. Returns at once if the
+        primitive does not exist."""
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Ends the watch. Does not wait."""
+
+    def pop(self) -> StreamEvent | None:
+        """The next event if it has arrived, otherwise None."""
+
+    async def next(self) -> StreamEvent:
+        """Waits for the next event."""
+
+
+def _nothing(data: bytes) -> Any:
+    return None
+
+
+@dataclass(frozen=True, slots=True)
+class EventShape:
+    """How a type's events and its initial listing are decoded."""
+
+    value: Callable[[bytes], Any]
+    """Decodes an event's value, unless it is empty."""
+    key: Callable[[bytes], Any] = _nothing
+    """Decodes an event's key, unless it is empty."""
+    kinds: Mapping[int, str] = field(default_factory=dict)
+    """Names of the type's own kinds."""
+    page: int | None = None
+    """The query for a page of the initial listing, with ``[after, rows, True]``; None: there is no
+    listing."""
+    row: Callable[[bytes, bytes], tuple[Any, int] | None] | None = None
+    """Decodes a page's row, from its key and content, to a value and revision. None: it is no entry."""
+    is_indexed: bool = False
+    """Whether keys are indexes, 8 bytes, which change when elements before them come and go."""
+
+
+class Listing:
+    """The progress of a watch's initial listing: one partition after the other, each in the order of keys.
+
+    Every page shows the state at one revision, and the watch is active before the first page is requested. An
+    event is passed on if its key has been listed. Otherwise it is dropped, because a later page, which is
+    newer than the event, shows the key. So pages and events together always add up to the current state.
+    """
+
+    __slots__ = ("_after", "_done", "_end", "_filter", "_is_prefix", "_left", "after", "held")
+
+    def __init__(self, filter: bytes, *, is_prefix: bool) -> None:
+        self._filter: Final = filter
+        self._is_prefix: Final = is_prefix
+        self._left: deque[int] = deque()
+        self._done: set[int] = set()
+        self._after: Final = before(filter)
+        self._end = self._after
+        """The last key that has been listed in the current partition."""
+        self.after = self._after
+        """The next page starts after this key."""
+        self.held: deque[StreamEvent] = deque()
+        """Events of the current partition that are newer than the page being listed."""
+
+    def begin(self, partitions: list[int]) -> None:
+        """Sets the partitions to list."""
+        self._left.extend(partitions)
+
+    @property
+    def partition(self) -> int | None:
+        """The partition being listed; None when all are done."""
+        return self._left[0] if self._left else None
+
+    def listed(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
+        """Takes a page and returns the rows that match the filter."""
+        found = [row for row in rows if self._wants(row[0])]
+        last = rows[-1][0] if rows else self.after
+        if more and not self._is_past(last):
+            self.after = self._end = last
+        else:
+            self._done.add(self._left.popleft())
+            self.after = self._end = self._after
+        return found
+
+    def _wants(self, key: bytes) -> bool:
+        return key.startswith(self._filter) if self._is_prefix else key == self._filter
+
+    def _is_past(self, key: bytes) -> bool:
+        """Whether no key after this one matches the filter."""
+        if self._is_prefix:
+            return key > self._filter and not key.startswith(self._filter)
+        return key >= self._filter
+
+    def has_listed(self, event: StreamEvent) -> bool:
+        """Whether the event's key has been listed, so that the event must be passed on. Asked once for each
+        event, in their order."""
+        if event.partition in self._done:
+            return True
+        if event.partition != self.partition:
+            return False
+        return event.key <= self._end if event.key else self._end != self._after
+
+
+class IndexListing(Listing):
+    """The progress of a listing by index, of a primitive that is in one partition.
+
+    The first :attr:`count` elements are listed. Events among them are passed on and may change their number.
+    Then the next page, which was requested before, begins too early or too late. If it is too late, elements
+    in between are missing, and the page is requested again from further ahead.
+    """
+
+    __slots__ = ("_ahead", "_start", "count")
+
+    def __init__(self) -> None:
+        super().__init__(b"", is_prefix=True)
+        self.count = 0
+        self._start = 0
+        """The index at which the next page begins."""
+        self._ahead = 0
+        """How many elements that are already listed a page repeats, in case that some are removed."""
+
+    def listed(self, rows: list[tuple[bytes, bytes]], more: bool) -> list[tuple[bytes, bytes]]:
+        """Takes a page and returns the rows that are new."""
+        found: list[tuple[bytes, bytes]] = []
+        if self._start > self.count:
+            self._ahead = 2 * self._ahead + 1
+        else:
+            found = rows[self.count - self._start :]
+            self.count += len(found)
+            if not more:
+                self._done.add(self._left.popleft())
+                return found
+            if not found:
+                self._ahead //= 2
+        self._start = max(0, self.count - self._ahead)
+        self.after = _INDEX.pack(self._start - 1) if self._start else b""
+        return found
+
+    def has_listed(self, event: StreamEvent) -> bool:
+        """Whether the event concerns the listed elements, so that it must be passed on."""
+        if event.partition in self._done:
+            return True
+        if not event.key:
+            had_any = self.count > 0
+            self.count = 0
+            return had_any
+        if _INDEX.unpack(event.key)[0] >= self.count:
+            return False
+        if event.kind == EventKind.REMOVED:
+            self.count -= 1
+        elif event.kind != EventKind.PUT:
+            self.count += 1
+        return True
+
+
+_INDEX: Final = struct.Struct(">Q")
+
+
+def before(key: bytes) -> bytes:
+    """A key that sorts just before ``key``. Other keys between them are possible but unlikely. Empty for an
+    empty key."""
+    if not key:
+        return b""
+    if key[-1] == 0:
+        return key[:-1]
+    return (key[:-1] + bytes((key[-1] - 1,)) + b"\xff" * 8)[:ENCODED_KEY_BYTES_MAX]
+
+
+publish(Event)

@@ -1,0 +1,260 @@
+"""Watches, as users call them. All types share them; each describes how to decode its events."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from types import TracebackType
+from typing import Any, ClassVar, Final
+
+from quorate.primitives.handles.handle import ClientPort, Handle
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import (
+    BUFFER_BYTES,
+    KIND_NAMES,
+    PROGRESS,
+    Event,
+    EventShape,
+    IndexListing,
+    Listing,
+    StreamEvent,
+    WatchPort,
+)
+from quorate.primitives.public import publish
+from quorate.primitives.wire.codec import Key, encode_key
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.position import Position
+
+BUFFER_BYTES_MAX: Final = 1 << 30
+_ROWS_FOR_A_KEY: Final = 4
+"""Rows of a page that looks for one key, which is among the first."""
+
+
+class Watch:
+    """The events of a primitive: ``async with x.watch(...) as events: async for event in events``.
+
+    Each change comes exactly once, and the changes of one partition in the order in which they happened. The
+    watch continues by itself after lost connections, changes of leaders and restarts of nodes. When a call of
+    the same client returns, everything that it did or saw is already in the watch's buffer.
+
+    Iterating waits for the next event. After the last event it raises the reason why the watch ended:
+    ``WatchOverflow`` if the buffer was full while an answer waited for an event that did not fit;
+    ``Compacted`` if the position is no longer in the history; ``Deleted`` if the primitive was deleted;
+    ``BadPosition`` for a position of another cluster or primitive. A watch is for one task, which may call
+    the same client inside the loop.
+    """
+
+    __slots__ = ("_filter", "_listing", "_made", "_port", "_prefix", "_progress", "_ready", "_ref", "_shape",
+                 "_stream")
+
+    def __init__(
+        self, port: ClientPort, ref: Reference, shape: EventShape, *, key: bytes | None = None,
+        prefix: bytes | None = None, position: Position | None = None, initial: bool = False,
+        previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        stream: Callable[..., WatchPort] | None = None,
+    ) -> None:
+        """``key`` or ``prefix``, encoded, filter the events. ``stream`` opens the events in place of the
+        port's ``watch``. The rest is as in :meth:`KeyedHandle.watch`."""
+        if key is not None and prefix is not None:
+            raise ValueError("a watch takes a key or a prefix, not both")
+        if initial and position is not None:
+            raise ValueError("a watch begins with a listing or at a position, not both")
+        if position is not None and not isinstance(position, Position):
+            raise TypeError(f"position is a Position, not {type(position).__name__}")
+        if type(buffer_bytes) is not int or not 1 <= buffer_bytes <= BUFFER_BYTES_MAX:
+            raise ValueError(f"buffer_bytes is a whole number from 1 to {BUFFER_BYTES_MAX}")
+        if initial and (shape.page is None or shape.row is None):
+            raise ValueError("this type has no initial listing")
+        self._port: Final = port
+        self._ref: Final = ref
+        self._shape: Final = shape
+        self._filter: Final = key if key is not None else prefix or b""
+        self._prefix: Final = key is None
+        self._listing: Listing | None = None
+        if initial:
+            self._listing = (
+                IndexListing() if shape.is_indexed else Listing(self._filter, is_prefix=self._prefix)
+            )
+        self._progress: Final = progress
+        self._ready: deque[Event] = deque()
+        self._stream: Final = (stream or port.watch)(
+            ref, after=position, key=key, prefix=prefix, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes,
+        )
+        self._made: Final = {**KIND_NAMES, **shape.kinds}
+
+    @property
+    def position(self) -> Position | None:
+        """The position after the last event that was returned. Pass it to another watch, in any process, to
+        continue there. None during the initial listing, and while the primitive does not exist."""
+        return None if self._listing is not None or self._ready else self._stream.position
+
+    async def __aenter__(self) -> Watch:
+        """Starts the watch, and waits until it includes every change made from then on. If the primitive does
+        not exist, the events begin with its creation."""
+        await self._stream.__aenter__()
+        if self._listing is not None:
+            try:
+                await self._begin(self._listing)
+            except BaseException as error:
+                await self._stream.__aexit__(type(error), error, error.__traceback__)
+                raise
+        return self
+
+    async def _begin(self, listing: Listing) -> None:
+        partitions = await self._port.partitions(self._ref) if self._stream.existed else None
+        if partitions is None:
+            self._end_listing()
+        elif not self._prefix and partitions:
+            spread = await self._port.spread(self._ref, [self._filter])
+            listing.begin([] if spread is None else [spread[0][0]])
+        else:
+            listing.begin(list(range(max(1, partitions))))
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        """Ends the watch. Does not wait for the cluster."""
+        await self._stream.__aexit__(kind, error, trace)
+
+    def __aiter__(self) -> Watch:
+        """Returns itself."""
+        return self
+
+    async def __anext__(self) -> Event:
+        """Waits for the next event."""
+        while self._listing is not None or self._ready:
+            if self._ready:
+                return self._ready.popleft()
+            if self._listing is not None:
+                await self._list(self._listing)
+        return self._event(await self._stream.next())
+
+    @property
+    def is_listing(self) -> bool:
+        """Whether the initial listing is not complete yet.
+
+        :meta private:
+        """
+        return self._listing is not None
+
+    def take(self) -> Event | None:
+        """Returns the next event if it has arrived, otherwise None, as in another thread than the client's.
+        Only after the listing.
+
+        :meta private:
+        """
+        event = self._stream.pop() if self._stream.is_here else None
+        return None if event is None else self._event(event)
+
+    async def _list(self, listing: Listing) -> None:
+        """Reads the next page. Events of keys that are not listed yet are dropped: a later page has them."""
+        self._drain(listing)
+        partition = listing.partition
+        if self._ready or partition is None:
+            if partition is None:
+                self._end_listing()
+            return
+        shape = self._shape
+        if shape.page is None or shape.row is None:
+            return
+        args = [listing.after, PAGE_ROWS_MAX if self._prefix else _ROWS_FOR_A_KEY, True]
+        answer = await self._port.query(self._ref, shape.page, args, partition=partition)
+        if answer is None:  # It was deleted meanwhile, which the stream reports.
+            self._listing = None
+            return
+        # Events up to the answer's revision are older than the page, so they come first.
+        rows, more = decode_page(answer.result)
+        self._drain(listing, until=answer.revision)
+        for key, content in listing.listed(rows, more):
+            listed = shape.row(key, content)
+            if listed is None:
+                continue
+            value, revision = listed
+            self._ready.append(Event("listed", shape.key(key), value, None, revision, partition))
+        self._drain(listing)
+
+    def _end_listing(self) -> None:
+        """The listing is complete, or there is nothing to list."""
+        self._listing = None
+        if self._progress:
+            self._ready.append(Event("progress"))
+
+    def _drain(self, listing: Listing, until: int | None = None) -> None:
+        """Takes the buffered events; those of the partition being listed only up to the revision
+        ``until``."""
+        held = listing.held
+        while held and (until is None or held[0].revision <= until):
+            self._take(listing, held.popleft())
+        while (event := self._stream.pop()) is not None:
+            if event.partition == listing.partition and until is not None and event.revision > until:
+                held.append(event)
+            else:
+                self._take(listing, event)
+
+    def _take(self, listing: Listing, event: StreamEvent) -> None:
+        if event.kind != PROGRESS and listing.has_listed(event):
+            self._ready.append(self._event(event))
+
+    def _event(self, event: StreamEvent) -> Event:
+        partition, revision, _number, kind, key, value, previous = event
+        if kind == PROGRESS:
+            return Event(KIND_NAMES[PROGRESS])
+        shape = self._shape
+        return Event(
+            self._made.get(kind, f"kind {kind}"), shape.key(key) if key else None,
+            shape.value(value) if value else None, shape.value(previous) if previous else None, revision,
+            partition,
+        )
+
+
+class WatchedHandle(Handle):
+    """A handle of a type that emits events. ``EVENTS`` says how to decode them."""
+
+    EVENTS: ClassVar[EventShape]
+
+    __slots__ = ()
+
+    def _watch(self, *, key: bytes | None = None, prefix: bytes | None = None, **options: Any) -> Watch:
+        """Makes a watch from encoded filters and the options of :class:`Watch`."""
+        return Watch(self._port, self._ref, self.EVENTS, key=key, prefix=prefix, **options)
+
+
+class KeyedHandle(WatchedHandle):
+    """A handle of a type whose events concern keys."""
+
+    PARTITIONS: ClassVar[int | None] = None
+    """The partitions of a new primitive, unless the caller chooses: 0 for pinned, None for the usual
+    number."""
+
+    __slots__ = ()
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on; see :class:`~quorate.Watch`.
+
+        - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events
+          that concern all keys always come.
+        - ``position`` continues where another watch stopped, or after what a client has seen.
+        - ``initial`` first lists the existing entries as ``listed`` events, then continues without gap or
+          repetition. Changes of keys that are already listed may come in between.
+        - ``previous`` adds the values that were replaced.
+        - ``progress`` adds a ``progress`` event after the listing, even if that is empty, and, at most once a
+          second, when ``position`` has moved on without an event.
+        - ``buffer_bytes`` is the approximate size of the buffer for events that you have not read yet.
+
+        A watch does not create the primitive. If there is none, it waits for its creation and begins with the
+        first event.
+        """
+        return self._watch(
+            key=None if key is None else encode_key(key),
+            prefix=None if prefix is None else encode_key(prefix), position=position, initial=initial,
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+        )
+
+
+publish(Watch)

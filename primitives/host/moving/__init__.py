@@ -1,0 +1,1 @@
+"""Moves slots between groups, with their rows and sessions."""

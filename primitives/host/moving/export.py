@@ -1,0 +1,292 @@
+"""Copies slots from the group that owns them, for a move to another group.
+
+The leader of the source makes a :class:`SlotExport` with ``Applier.export``, and then
+
+1. logs each body of :meth:`SlotExport.stage` in the target as ``MoveStep.STAGE``, with the numbers 0, 1, 2
+and so
+   on, while the group serves the slots. Each flush of the applier tells the export what changed;
+2. logs FREEZE in its own group once :attr:`SlotExport.left` is small, applies it and flushes;
+3. logs the remaining bodies until :attr:`SlotExport.is_complete`, and then the body of
+   :meth:`SlotExport.activation` as ``MoveStep.ACTIVATE``.
+
+An export belongs to one leader and one attempt. It is lost with the leadership, and the next leader begins
+again with a higher attempt.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from quorate.primitives.host.context import HostContext
+from quorate.primitives.host.layout import HostTable, after, host_prefix, timer_slot
+from quorate.primitives.host.moving.staging import (
+    DELETE,
+    DROP,
+    NO_DIGEST,
+    PUT,
+    encode_change,
+    encode_head,
+    next_digest,
+)
+from quorate.primitives.host.sessions import Session, SessionTable
+from quorate.primitives.host.slots import Slots
+from quorate.primitives.host.tables import Rows, Sink
+from quorate.primitives.wire.ids import GROUP_SLOT
+from quorate.primitives.wire.records import U16, U64
+
+ROWS_A_CHUNK: Final = 4000
+"""The rows that one call looks at."""
+INHERITED: Final = struct.Struct(">B16sII")
+"""The staged row of a session: state, id, count and timeout. A :data:`NUMBERED` for each slot follows."""
+NUMBERED: Final = struct.Struct(">HQQ")
+"""A slot, the session's number there, and the one that its client uses there."""
+ENDED: Final = 0
+ALIVE: Final = 1
+CLOSING: Final = 2
+ACTIVATION: Final = struct.Struct(">16sQQI")
+"""The hash of all chunks, the source's revision, the number of its timers, and the number of slots with the
+source's level in the upper byte. A :data:`SLOT_TIME` for each slot follows, then the numbers of sessions that
+have ended since they were staged."""
+LEVEL_SHIFT: Final = 24
+"""The position of that byte. It is 0 below level 5, as in earlier releases."""
+SLOT_TIME: Final = struct.Struct(">HQ")
+
+_TIMERS: Final = host_prefix(GROUP_SLOT, HostTable.TIMER)
+
+
+class SlotExport:
+    """The rows of slots on their way to another group, and what changes meanwhile."""
+
+    __slots__ = (
+        "_context", "_digest", "_dirty", "_drops", "_is_frozen", "_original", "_rows", "_sessions", "_slots",
+        "_staged", "_table", "_timers", "_to_copy", "attempt", "chunks", "move", "slots",
+    )
+
+    def __init__(
+        self, move: int, attempt: int, slots: Mapping[int, int], rows: Rows, owned: Slots,
+        sessions: SessionTable, context: HostContext,
+    ) -> None:
+        self.move: Final = move
+        self.attempt: Final = attempt
+        self.slots: Final = dict(slots)
+        """The slots with their present epochs."""
+        self.chunks = 0
+        """The number of bodies that :meth:`stage` has returned."""
+        self._rows: Final = rows
+        self._slots: Final = owned
+        self._context: Final = context
+        self._table: Final = sessions
+        self._digest = NO_DIGEST
+        self._original: Final = {slot: None for slot in slots if slot not in owned.moved}
+        """Slots whose timers are among those of the group."""
+        self._timers: dict[bytes, int] = {}
+        """By handle: the slots of these timers, as far as they were seen."""
+        ranges = [(U16.pack(slot), after(U16.pack(slot))) for slot in sorted(slots)]
+        if self._original:
+            ranges.append((_TIMERS, after(_TIMERS)))
+        self._to_copy: list[tuple[bytes, bytes | None]] = ranges
+        """Ranges of keys that are not copied yet."""
+        self._drops: list[tuple[bytes, bytes]] = []
+        self._dirty: dict[bytes, None] = {}
+        """Keys of rows that changed and must be sent, as the target will have them."""
+        self._is_frozen = False
+        self._sessions: list[Session] | None = None
+        """The sessions with rows in the slots, from when everything else is sent."""
+        self._staged: dict[int, None] = {}
+        """The numbers of live sessions that were sent."""
+
+    @property
+    def left(self) -> int:
+        """About how many rows are still to be sent: at least 1 until the first pass over the slots is
+        finished."""
+        sessions = 0 if self._sessions is None else len(self._sessions)
+        return len(self._to_copy) + len(self._drops) + len(self._dirty) + sessions
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the slots are frozen, and :meth:`stage` has returned everything."""
+        return self._sessions is not None and not self.left
+
+    def stage(self, bytes_max: int) -> bytes | None:
+        """Returns the body of the next chunk, of about ``bytes_max`` bytes and a row more, or None if there
+        was nothing to send among the rows that it looked at. It reads the store, at most a few thousand rows
+        a call. Do not call it between a flush and the write of its batch."""
+        parts = [] if self.chunks else [encode_head({slot: epoch + 1 for slot, epoch in self.slots.items()})]
+        size = 0
+        for part in self._changes():
+            if part:
+                parts.append(part)
+                size += len(part)
+                if size >= bytes_max:
+                    break
+        if not parts:
+            return None
+        body = b"".join(parts)
+        self.chunks += 1
+        self._digest = next_digest(self._digest, body)
+        return body
+
+    def _changes(self) -> Iterator[bytes]:
+        """Iterates over the next changes, and over an empty one for each row that is not sent."""
+        looked_at = 0
+        while self._to_copy:
+            for part in self._copy(ROWS_A_CHUNK - looked_at):
+                looked_at += 1
+                yield part
+            if looked_at >= ROWS_A_CHUNK:
+                return
+        while self._drops:
+            yield encode_change(DROP, *self._drops.pop(0))
+        while self._dirty and looked_at < ROWS_A_CHUNK:
+            key = next(iter(self._dirty))
+            del self._dirty[key]
+            looked_at += 1
+            yield self._current(key)
+        if not self._is_frozen or self._dirty:
+            return
+        if self._sessions is None:
+            self._sessions = self._find_sessions()
+        while self._sessions:
+            yield self._session(self._sessions.pop())
+
+    def _copy(self, count: int) -> Iterator[bytes]:
+        """Copies up to ``count`` rows of the first range."""
+        start, end = self._to_copy[0]
+        is_timer = start.startswith(_TIMERS)
+        for key, row in self._rows.scan(start, end):
+            if count <= 0:
+                return
+            count -= 1
+            self._to_copy[0] = key + b"\0", end
+            if not is_timer:
+                yield encode_change(PUT, key, row)
+            else:
+                handle, slot = key[len(_TIMERS) :], timer_slot(row)
+                if slot in self._original:
+                    self._timers[handle] = slot
+                    yield encode_change(PUT, _timer_key(slot, handle), row)
+                else:
+                    yield b""
+        if count > 0:
+            self._to_copy.pop(0)
+
+    def _current(self, key: bytes) -> bytes:
+        """Encodes the present row of a key."""
+        row = self._rows.get(key)
+        if row is None and key[2 : len(_TIMERS)] == _TIMERS[2:]:
+            row = self._rows.get(_TIMERS + key[len(_TIMERS) :])
+            if row is not None and U16.pack(timer_slot(row)) != key[:2]:
+                row = None
+        return encode_change(DELETE, key) if row is None else encode_change(PUT, key, row)
+
+    def _find_sessions(self) -> list[Session]:
+        """Returns the sessions with rows in the slots, the latest first."""
+        found: list[Session] = []
+        for sessions in (self._table.alive, self._table.ending):
+            for session in sessions.values():
+                for slot in session.dedups:
+                    if slot in self.slots:
+                        found.append(session)
+                        break
+        return found
+
+    def _session(self, session: Session) -> bytes:
+        """Encodes a session."""
+        state = (CLOSING if session.closing else ALIVE) if session.alive else ENDED
+        if session.alive:
+            self._staged[session.number] = None
+        parts = [INHERITED.pack(state, session.id, session.count, session.info.timeout_ms)]
+        for slot, dedup in session.dedups.items():
+            if slot in self.slots:
+                used = session.numbers.get(slot, session.number)
+                parts.append(NUMBERED.pack(slot, dedup.session, used))
+        return encode_change(PUT, staged_prefix(self.move) + U64.pack(session.number), b"".join(parts))
+
+    def activation(self) -> bytes:
+        """Returns the body of ``MoveStep.ACTIVATE``; its ``number`` is :attr:`chunks`. Call it when the
+        export is complete. It has the source's log time, so call it again for each try."""
+        made, revision = self._slots.timers.count.made, self._context.revision
+        count = len(self.slots) | self._context.level_carried << LEVEL_SHIFT
+        parts = [ACTIVATION.pack(self._digest, revision, made, count)]
+        for slot in self.slots:
+            moved = self._slots.moved.get(slot)
+            offset_ms = 0 if moved is None else moved.offset_ms
+            parts.append(SLOT_TIME.pack(slot, self._context.group_time_ms + offset_ms))
+        parts += [U64.pack(number) for number in self._staged if number not in self._table.alive]
+        return b"".join(parts)
+
+    # -- what flushes tell ---------------------------------------------------------------------------------
+
+    def changed(self, prefix: bytes, keys: Mapping[bytes, bytes | None]) -> None:
+        """Takes the rows that a flush writes: new ones, and None for removed ones."""
+        if self._is_frozen:
+            return
+        if prefix == _TIMERS:
+            self._timers_changed(keys)
+        elif len(prefix) >= U16.size and prefix[0] << 8 | prefix[1] in self.slots:
+            for key in keys:
+                self._dirty[prefix + key] = None
+
+    def _timers_changed(self, rows: Mapping[bytes, bytes | None]) -> None:
+        for handle, row in rows.items():
+            slot = self._timers.pop(handle, GROUP_SLOT) if row is None else timer_slot(row)
+            if slot in self._original:
+                if row is not None:
+                    self._timers[handle] = slot
+                self._dirty[_timer_key(slot, handle)] = None
+
+    def dropped(self, first: bytes, last: bytes) -> None:
+        """Takes a range that a flush removes."""
+        if not self._is_frozen and first[0] << 8 | first[1] in self.slots:
+            self._drops.append((first, last))
+
+    def flushed(self) -> None:
+        """Notes that everything applied so far is flushed."""
+        frozen = self._slots.frozen.get(self.move)
+        if frozen is not None and frozen.attempt == self.attempt:
+            self._is_frozen = True
+
+
+def staged_prefix(move: int) -> bytes:
+    """Returns the prefix of the rows of sessions that come with a move."""
+    return host_prefix(GROUP_SLOT, HostTable.STAGED) + U64.pack(move)
+
+
+def _timer_key(slot: int, handle: bytes) -> bytes:
+    return host_prefix(slot, HostTable.TIMER) + handle
+
+
+class Tap:
+    """Passes a flush to its sink, and tells exports what it writes."""
+
+    __slots__ = ("_exports", "_sink")
+
+    def __init__(self, sink: Sink, exports: list[SlotExport]) -> None:
+        self._sink: Final = sink
+        self._exports: Final = exports
+
+    def put(self, key: bytes, value: bytes) -> None:
+        """Sets a row."""
+        self._sink.put(key, value)
+        for export in self._exports:
+            export.changed(key, {b"": value})
+
+    def delete(self, key: bytes) -> None:
+        """Removes a row."""
+        self._sink.delete(key)
+        for export in self._exports:
+            export.changed(key, {b"": None})
+
+    def write(self, prefix: bytes, rows: Mapping[bytes, bytes | None]) -> None:
+        """Sets and removes rows."""
+        self._sink.write(prefix, rows)
+        for export in self._exports:
+            export.changed(prefix, rows)
+
+    def drop(self, first: bytes, last: bytes) -> None:
+        """Removes a range of rows."""
+        self._sink.drop(first, last)
+        for export in self._exports:
+            export.dropped(first, last)

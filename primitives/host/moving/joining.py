@@ -1,0 +1,57 @@
+"""JOIN: a client's registration takes over its row in a slot that has moved.
+
+A slot brings its rows under inherited sessions, which expire unless somebody renews them. A client names the
+row that it still needs by its *incarnation*, and the row passes to the client's own registration, with all
+that it holds and awaits. So one lease covers everything that the client has in the group, and ending that
+lease ends nothing of which the client does not know yet.
+
+A row that an ordinary command began has the number of that command's registration as its incarnation. For any
+later row in the slot, the client chooses a higher one.
+"""
+
+from __future__ import annotations
+
+from quorate.primitives.errors import Code
+from quorate.primitives.host.sessions import Session, SessionTable
+from quorate.primitives.wire.records import Command
+
+
+def join(sessions: SessionTable, command: Command, revision: int) -> tuple[int, list[Session]]:
+    """Applies a JOIN in a slot that the group serves. Returns its code, and the sessions that the caller must
+    end. It may be repeated. CONDITION: the incarnation is over, and nothing has changed."""
+    slot, args, own = command.slot, command.args, sessions.own(command.session_id)
+    if len(args) != 1 or type(args[0]) is not int or not 0 < args[0] < 1 << 63:
+        return Code.BAD_REQUEST, []
+    if own is None or own.number != command.number or own.closing:
+        return Code.SESSION_LOST, []
+    incarnation: int = args[0]
+    present = own.numbers.get(slot, own.number) if slot in own.dedups else 0
+    if present >= incarnation:
+        return Code.OK if present == incarnation else Code.CONDITION, []
+    moved = sessions.moved.get(slot)
+    if moved is None:  # Restoring a backup has changed the slot's epoch, and no row came with it.
+        if present:
+            sessions.attach(own, own.dedups[slot], incarnation)
+            sessions.touch_session(own)
+        else:
+            sessions.begin_row(own, slot, own.number, incarnation)
+        return Code.OK, []
+    former = moved.clients.get((incarnation, own.id))
+    if former is not None and former.closing:
+        return Code.CONDITION, []
+    spent: list[Session] = []
+    if present:  # The client has given up the row that an earlier JOIN took.
+        spent.append(Session(revision, own.id, own.count, own.info.timeout_ms))
+        sessions.inherit(spent[0])
+        sessions.pass_row(slot, own, spent[0], 0)
+    namesake = moved.clients.get((own.number, own.id))
+    if namesake is not None and namesake is not former:
+        # After the end of the registration, its late commands would count as those of this row.
+        sessions.pass_row(slot, namesake, namesake, 0)
+    if former is None:
+        sessions.begin_row(own, slot, revision, incarnation)
+    else:
+        sessions.pass_row(slot, former, own, incarnation)
+        if not former.dedups:
+            spent.append(former)
+    return Code.OK, spent

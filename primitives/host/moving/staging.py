@@ -1,0 +1,126 @@
+"""The form in which rows travel between groups, and the rows that a target group has staged.
+
+The body of a STAGE record is a series of changes, each of which sets a row, removes one or removes a range.
+Chunk 0 begins with the slots and their new epochs. Staged rows lie where the slots will have them, since no
+one else writes there until the group owns the slots.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Container, Iterator
+from hashlib import blake2b
+from typing import Final
+
+from quorate.primitives.host.tables import ROW_OVERHEAD_BYTES, Sink
+from quorate.primitives.wire.records import U32, BadRecord, decode_slots, encode_slots
+
+PUT: Final = 1
+DELETE: Final = 2
+DROP: Final = 3
+"""Removes the rows from the first to the second key, both included."""
+Change = tuple[int, bytes, bytes]
+"""One of the constants above, the key, and the value or the last key."""
+
+_CHANGE: Final = struct.Struct(">BII")
+"""The kind of change and the lengths of its two parts."""
+DIGEST_BYTES: Final = 16
+NO_DIGEST: Final = bytes(DIGEST_BYTES)
+
+
+def encode_change(kind: int, key: bytes, value: bytes = b"") -> bytes:
+    """Encodes a change."""
+    return b"".join((_CHANGE.pack(kind, len(key), len(value)), key, value))
+
+
+def decode_changes(body: bytes, at: int) -> Iterator[Change]:
+    """Decodes the changes of a body from ``at`` on. Raises ``struct.error`` or :class:`BadRecord` if it is
+    malformed."""
+    while at < len(body):
+        kind, key_bytes, value_bytes = _CHANGE.unpack_from(body, at)
+        at += _CHANGE.size
+        end = at + key_bytes + value_bytes
+        if end > len(body) or not PUT <= kind <= DROP:
+            raise BadRecord("not a change of staged rows")
+        yield kind, body[at : at + key_bytes], body[at + key_bytes : end]
+        at = end
+
+
+def encode_head(slots: dict[int, int]) -> bytes:
+    """Encodes what chunk 0 begins with: the slots with their new epochs."""
+    packed = encode_slots(slots)
+    return U32.pack(len(packed)) + packed
+
+
+def decode_head(body: bytes) -> tuple[dict[int, int], int]:
+    """Returns the slots of chunk 0 with their epochs, and the offset of the first change."""
+    (size,) = U32.unpack_from(body)
+    at = U32.size + size
+    return decode_slots(body[U32.size : at]), at
+
+
+def next_digest(digest: bytes, body: bytes) -> bytes:
+    """Returns the hash of an attempt's chunks after another one."""
+    hashed = blake2b(digest, digest_size=DIGEST_BYTES)
+    hashed.update(body)
+    return hashed.digest()
+
+
+class StagedRows:
+    """Changes of rows that no table has in memory, until the next flush."""
+
+    __slots__ = ("_drops", "_rows", "bytes")
+
+    def __init__(self) -> None:
+        self._drops: list[tuple[bytes, bytes]] = []
+        self._rows: dict[bytes, bytes | None] = {}
+        """The rows set or removed after all of the drops."""
+        self.bytes = 0
+        """The approximate size of the next flush."""
+
+    @property
+    def is_clean(self) -> bool:
+        """Returns whether everything is flushed."""
+        return not self._rows and not self._drops
+
+    def change(self, kind: int, key: bytes, value: bytes) -> None:
+        """Makes a change."""
+        if kind == DROP:
+            self.drop(key, value)
+            return
+        self._rows[key] = value if kind == PUT else None
+        self.bytes += len(key) + len(value) + ROW_OVERHEAD_BYTES
+
+    def drop(self, first: bytes, last: bytes) -> None:
+        """Removes the rows from ``first`` to ``last``, both included."""
+        for key in [key for key in self._rows if first <= key <= last]:
+            del self._rows[key]
+        self._drops.append((first, last))
+
+    def drop_prefix(self, prefix: bytes) -> None:
+        """Removes all rows whose keys start with ``prefix``."""
+        self.drop(prefix, prefix + _LAST)
+
+    def flush(self, sink: Sink) -> None:
+        """Passes the changes to ``sink``."""
+        for first, last in self._drops:
+            sink.drop(first, last)
+        if self._rows:
+            sink.write(b"", self._rows)
+            self._rows = {}
+        self._drops.clear()
+        self.bytes = 0
+
+
+_LAST: Final = b"\xff" * 16
+"""Above what follows the slot, or the number of a move, in any key: primitives' ids begin with a slot, and
+their revisions have 63 bits."""
+
+
+def are_within(changes: list[Change], slots: Container[int], staged: bytes) -> bool:
+    """Returns whether all changes concern rows of the ``slots``, or rows whose keys start with ``staged``."""
+    for kind, key, value in changes:
+        for at in (key, value) if kind == DROP else (key,):
+            if len(at) < 2 or (at[0] << 8 | at[1] not in slots and not at.startswith(staged)):
+                return False
+    return True

@@ -1,0 +1,357 @@
+"""The entries of maps, sets and values: rows by key, with a revision and a time to live or a session.
+
+A row of table ``ENTRIES`` has the partition's *incarnation* (8 bytes) and the encoded key as its key. It
+holds the id of the event that set the value (10 bytes, which begin with the value's revision), the created
+revision and the expiry in log time (8 bytes each; 0: never) and, if it expires, the handle of its timer (16
+bytes). The value itself is that of the event. The one row of table ``META`` has the incarnation and the
+number of entries.
+
+Clearing raises the incarnation, which hides all rows at once, and removes them later in slices. An expired
+entry stays visible until the command of its timer is applied.
+
+An entry may be bound to a session: the session's number, with ``BOUND_BIT``, takes the place of the expiry.
+Readers check whether the session is alive, so the log entry that ends a session hides its entries at once;
+their rows are removed in slices. Table ``BOUND`` finds the entries of a session, and table ``COUNTS`` has
+their number.
+
+An entry of a map may count distinct members. Its row then ends with a *tag*, the id of the event that began
+the count. Table ``MEMBERS`` has the members under this tag, and they are removed in slices when the entry is.
+
+The functions take the row of ``META`` as ``meta``, and an entry's key with its incarnation as ``at``.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.records import U64
+
+META: Final = 0
+ENTRIES: Final = 1
+BOUND: Final = 2
+"""Session, 8 bytes, incarnation and key → nothing."""
+COUNTS: Final = 3
+"""Incarnation and session, 8 bytes each → the number of entries bound to the session, 8 bytes."""
+TABLES: Final = 4
+"""The number of these tables."""
+MEMBERS: Final = 32
+"""Only in maps: a tag and a member → nothing."""
+
+SLICE_ROWS: Final = 250
+"""Cleared entries that one slice removes, with their timers."""
+SLICE_BOUND: Final = 50
+"""Entries of an ended session that one slice removes."""
+BOUND_BIT: Final = 1 << 63
+"""Marks the number of a session in the place of an expiry."""
+
+HEADER: Final = struct.Struct(">QQQ")
+"""In answers, before the value: its revision, the created revision, and the expiry or session."""
+_META: Final = struct.Struct(">QQB")
+"""The incarnation, its number of entries, and whether a timer to remove older ones is armed."""
+_NEW_META: Final = _META.pack(0, 0, 0)
+_NEVER: Final = bytes(8)
+# Offsets in a row.
+_CREATED_AT: Final = 10
+_EXPIRY_AT: Final = _CREATED_AT + 8
+_TIMER_AT: Final = _EXPIRY_AT + 8
+_TIMER_END: Final = _TIMER_AT + 16
+_TAG_BYTES: Final = 10
+_IS_BOUND: Final = 0x80
+"""``BOUND_BIT`` in the first byte of the expiry."""
+_DROP: Final = b"\x00"
+_EXPIRE: Final = b"\x01"
+_DROP_MEMBERS: Final = b"\x20"
+
+
+def meta_of(view: View) -> bytes:
+    """Returns the row of ``META``; its first 8 bytes are the incarnation, the next 8 the count."""
+    return view.view(META).get(b"") or _NEW_META
+
+
+def place(meta: bytes, key: bytes) -> bytes:
+    """Returns the incarnation and ``key``: where the entry is."""
+    return meta[:8] + key
+
+
+def find(view: View, at: bytes) -> bytes | None:
+    """Returns the entry's row; None if there is none or its session has ended."""
+    row = view.view(ENTRIES).get(at)
+    return None if row is not None and is_void(view, row) else row
+
+
+def claim(ctx: Context, meta: bytes, at: bytes) -> tuple[bytes | None, bytes]:
+    """Like :func:`find`, for a command that changes the entry: removes it if its session has ended. Also
+    returns the row of ``META``."""
+    row = ctx.table(ENTRIES).get(at)
+    if row is not None and is_void(ctx, row):
+        delete(ctx, at, meta, row, EventKind.EXPIRED)
+        return None, meta_of(ctx)
+    return row, meta
+
+
+def size(view: View, meta: bytes) -> int:
+    """Returns the number of entries."""
+    incarnation, count, _ = _META.unpack(meta)
+    for key, row in view.view(COUNTS).scan(U64.pack(incarnation), U64.pack(incarnation + 1)):
+        if not view.alive(U64.unpack_from(key, 8)[0]):
+            count -= U64.unpack(row)[0]
+    return int(count)
+
+
+def _session(row: bytes) -> int:
+    return int(U64.unpack_from(row, _EXPIRY_AT)[0]) & ~BOUND_BIT
+
+
+def is_bound(row: bytes) -> bool:
+    """Returns whether the entry ends with a session."""
+    return row[_EXPIRY_AT] & _IS_BOUND != 0
+
+
+def is_void(view: View, row: bytes) -> bool:
+    """Returns whether the session that the entry is bound to has ended."""
+    return row[_EXPIRY_AT] & _IS_BOUND != 0 and not view.alive(_session(row))
+
+
+def left(view: View, row: bytes) -> int:
+    """Returns what is left of the entry's time to live in ms, at least 1; otherwise its expiry: 0, or the
+    session with ``BOUND_BIT``."""
+    expiry = int(U64.unpack_from(row, _EXPIRY_AT)[0])
+    if not expiry or expiry & BOUND_BIT:
+        return expiry
+    return max(1, expiry - 1 - view.log_time_ms)  # See :func:`write` for the one.
+
+
+def _is_plain(row: bytes) -> bool:
+    """Whether the entry has no timer and no tag, which make its row longer, and no session."""
+    return len(row) == _TIMER_AT and not row[_EXPIRY_AT] & _IS_BOUND
+
+
+def _bind(ctx: Context, at: bytes) -> None:
+    """Binds an entry to the session of the command."""
+    ctx.hold()
+    _count(ctx, at, ctx.session, 1)
+    ctx.table(BOUND).put(U64.pack(ctx.session) + at, b"")
+
+
+def _unbind(ctx: Context, at: bytes, row: bytes) -> None:
+    """Undoes :func:`_bind`."""
+    session = _session(row)
+    _count(ctx, at, session, -1)
+    ctx.table(BOUND).delete(U64.pack(session) + at)
+    if ctx.alive(session):
+        ctx.unhold(session)
+
+
+def _count(ctx: Context, at: bytes, session: int, change: int) -> None:
+    counts = ctx.table(COUNTS)
+    key = at[:8] + U64.pack(session)
+    count = change + int.from_bytes(counts.get(key) or b"", "big")
+    if count:
+        counts.put(key, U64.pack(count))
+    else:
+        counts.delete(key)
+
+
+def _tag(row: bytes) -> bytes:
+    """The tag of an entry that counts members; empty for others."""
+    return b"" if len(row) == _TIMER_AT or len(row) == _TIMER_END else row[-_TAG_BYTES:]
+
+
+def _untagged(row: bytes) -> bytes:
+    return row[: len(row) - len(_tag(row))]
+
+
+def _unhook(ctx: Context, at: bytes, row: bytes) -> None:
+    """Removes the timer or the session of an entry that is removed or replaced, and its members."""
+    tag = _tag(row)
+    if tag:
+        ctx.arm(0, _DROP_MEMBERS + tag)
+    if row[_EXPIRY_AT] & _IS_BOUND:
+        _unbind(ctx, at, row)
+    elif row[_EXPIRY_AT:_TIMER_AT] != _NEVER:
+        ctx.disarm(row[_TIMER_AT:_TIMER_END])
+
+
+def shown(view: View, row: bytes) -> bytes:
+    """Encodes an entry for an answer: ``HEADER`` and the value."""
+    return row[:8] + row[_CREATED_AT:_TIMER_AT] + value_of(view, row)
+
+
+def value_of(view: View, row: bytes) -> bytes:
+    """The entry's value."""
+    value = view.event(event_id_of(row))
+    if value is None:
+        raise InvariantViolation("an entry without the event that set it")
+    return value
+
+
+def event_id_of(row: bytes) -> bytes:
+    """The event id of the event that set the entry's value."""
+    return row[:_CREATED_AT]
+
+
+def has_revision(row: bytes, revision: int) -> bool:
+    """Returns whether the entry's value has ``revision``."""
+    return row[:8] == U64.pack(revision)
+
+
+def write(
+    ctx: Context, at: bytes, meta: bytes, old: bytes | None, value: bytes, ttl_ms: int, *,
+    bound: bool = False, keeps_members: bool = False,
+) -> None:
+    """Sets the entry, whose row was ``old``. It lives for ``ttl_ms`` of log time; with 0 forever or, if
+    ``bound``, as long as the session of the command. ``keeps_members``: those that it counts stay."""
+    tag = b""
+    if keeps_members and old is not None:
+        tag, old = _tag(old), _untagged(old)
+    if old is None:
+        event_id = ctx.emit(EventKind.PUT, at[8:], value, kept=True)
+        lasting = event_id[:8] + _NEVER
+        incarnation, count, dropping = _META.unpack(meta)
+        ctx.table(META).put(b"", _META.pack(incarnation, count + 1, dropping))
+    else:
+        event_id = ctx.emit(EventKind.PUT, at[8:], value, previous=event_id_of(old), kept=True)
+        lasting = old[_CREATED_AT:_TIMER_AT]
+        if not _is_plain(old):
+            lasting = old[_CREATED_AT:_EXPIRY_AT] + _NEVER
+            _unhook(ctx, at, old)
+    if ttl_ms:
+        # Log time is rounded down to milliseconds, so one more keeps the entry from expiring early.
+        deadline_ms = ctx.log_time_ms + ttl_ms + 1
+        timer = ctx.arm(deadline_ms, _EXPIRE + at)
+        row = b"".join((event_id, lasting[:8], U64.pack(deadline_ms), timer))
+    elif bound:
+        _bind(ctx, at)
+        row = b"".join((event_id, lasting[:8], U64.pack(ctx.session | BOUND_BIT)))
+    else:
+        row = event_id + lasting
+    ctx.table(ENTRIES).put(at, row + tag if tag else row)
+
+
+def has_member(view: View, row: bytes, member: bytes) -> bool:
+    """Returns whether the entry has counted ``member``."""
+    tag = _tag(row)
+    return bool(tag) and view.view(MEMBERS).get(tag + member) is not None
+
+
+def add_member(ctx: Context, at: bytes, member: bytes) -> None:
+    """Notes a member of an entry whose value this command has set."""
+    row = ctx.table(ENTRIES).get(at)
+    if row is None:
+        raise InvariantViolation("a member of an entry that is not there")
+    tag = _tag(row)
+    if not tag:
+        tag = event_id_of(row)
+        ctx.table(ENTRIES).put(at, row + tag)
+    ctx.table(MEMBERS).put(tag + member, b"")
+
+
+def _drop_members(ctx: Context, tag: bytes) -> None:
+    """Removes a slice of the members that an entry had."""
+    members = ctx.table(MEMBERS)
+    rows = list(islice(members.scan(tag, tag + b"\xff"), SLICE_ROWS))  # No key begins with this byte.
+    for key, _ in rows:
+        members.delete(key)
+    if len(rows) == SLICE_ROWS:
+        ctx.arm(0, _DROP_MEMBERS + tag)
+
+
+def rewrite(ctx: Context, at: bytes, row: bytes, value: bytes) -> None:
+    """Sets the value of an existing entry, which keeps its expiry."""
+    event_id = ctx.emit(EventKind.PUT, at[8:], value, previous=event_id_of(row), kept=True)
+    ctx.table(ENTRIES).put(at, event_id + row[_CREATED_AT:])
+
+
+def delete(ctx: Context, at: bytes, meta: bytes, row: bytes, kind: int = EventKind.REMOVED) -> None:
+    """Removes an existing entry and emits an event of ``kind``."""
+    incarnation, count, dropping = _META.unpack(meta)
+    ctx.table(META).put(b"", _META.pack(incarnation, count - 1, dropping))
+    ctx.table(ENTRIES).delete(at)
+    ctx.emit(kind, at[8:], previous=event_id_of(row))
+    if not _is_plain(row):
+        _unhook(ctx, at, row)
+
+
+def clear(ctx: Context) -> None:
+    """Removes all entries by touching three rows."""
+    incarnation, count, dropping = _META.unpack(meta_of(ctx))
+    if count:
+        if not dropping:
+            ctx.arm(0, _DROP)
+        ctx.table(META).put(b"", _META.pack(incarnation + 1, 0, 1))
+        ctx.emit(EventKind.CLEARED, b"")
+
+
+def timer(ctx: Context, payload: bytes) -> None:
+    """Handles a timer armed here: expires an entry, or removes a slice of members or cleared entries."""
+    if payload[:1] == _DROP_MEMBERS:
+        _drop_members(ctx, payload[1:])
+        return
+    meta = meta_of(ctx)
+    entries = ctx.table(ENTRIES)
+    if payload[:1] == _EXPIRE:
+        at = payload[1:]
+        row = entries.get(at)
+        if row is not None and at[:8] == meta[:8]:
+            delete(ctx, at, meta, row, EventKind.EXPIRED)
+        return
+    cleared = list(islice(entries.scan(b"", meta[:8]), SLICE_ROWS))
+    for at, row in cleared:
+        entries.delete(at)
+        ctx.release(event_id_of(row))
+        _unhook(ctx, at, row)
+    if len(cleared) == SLICE_ROWS:
+        ctx.arm(0, _DROP)
+    else:
+        incarnation, count, _ = _META.unpack(meta)
+        ctx.table(META).put(b"", _META.pack(incarnation, count, 0))
+
+
+def session_ended(ctx: Context, session: int) -> bool:
+    """Removes a slice of the entries bound to the session. Returns whether none is left."""
+    bound, entries = ctx.table(BOUND), ctx.table(ENTRIES)
+    rows = list(islice(bound.scan(U64.pack(session), U64.pack(session + 1)), SLICE_BOUND))
+    for key, _ in rows:
+        at = key[8:]
+        meta, row = meta_of(ctx), entries.get(at)
+        if row is None:
+            raise InvariantViolation("a session is bound to an entry that is not there")
+        if at[:8] == meta[:8]:
+            delete(ctx, at, meta, row, EventKind.EXPIRED)
+        else:  # cleared before
+            entries.delete(at)
+            ctx.release(event_id_of(row))
+            _unbind(ctx, at, row)
+    return len(rows) < SLICE_BOUND
+
+
+def take_back(ctx: Context, key: bytes, waiter: bytes) -> None:
+    """Removes an entry that a withdrawn command created and bound to its session. The caller never learned
+    the key, so no client would remove it while the session lives."""
+    meta = meta_of(ctx)
+    row = ctx.table(ENTRIES).get(place(meta, key))
+    if row is not None and is_bound(row) and _session(row) == U64.unpack_from(waiter)[0]:
+        delete(ctx, place(meta, key), meta, row)
+
+
+def behind(view: View, incarnation: bytes, after: bytes, *, values: bool) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the entries after the key ``after`` (empty: all) in order; see :func:`between`."""
+    return between(view, incarnation, after + b"\x00" if after else b"", b"", values=values)
+
+
+def between(
+    view: View, incarnation: bytes, start: bytes, end: bytes, *, values: bool, reverse: bool = False
+) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the entries from the key ``start`` (empty: the first) to before ``end`` (empty: to the
+    last), in order or reversed: keys, with encoded entries if ``values``, otherwise with nothing."""
+    last = incarnation + end if end else U64.pack(U64.unpack(incarnation)[0] + 1)
+    for at, row in view.view(ENTRIES).scan(incarnation + start, last, reverse=reverse):
+        if is_void(view, row):
+            continue
+        yield at[8:], shown(view, row) if values else b""

@@ -1,0 +1,108 @@
+"""A line of deferred commands that wait for something, in two tables of a partition.
+
+One table has the waiters by place, the other the places by waiter. A waiter begins with the number of its
+session, so the waiters of an ended session are found quickly. Each waiter counts as a hold of its session.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final, NamedTuple
+
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.wire.records import U64
+
+WAITER_BYTES: Final = 18
+"""The length of what ``Context.defer`` returns."""
+SLICE_WAITERS: Final = 100
+"""Waiters that one command removes of an ended session, or passes over because their session has ended."""
+WAITERS_MAX: Final = 100_000
+"""A line with this many waiters refuses more with OVERLOADED."""
+
+
+class LineEntry(NamedTuple):
+    """A waiter in a line."""
+
+    place: bytes
+    waiter: bytes
+    load: bytes
+    """Data stored with it."""
+
+    @property
+    def session(self) -> int:
+        """The number of its session, which may have ended."""
+        return int(U64.unpack_from(self.waiter)[0])
+
+    @property
+    def sequence(self) -> int:
+        """The sequence of the command that waits."""
+        return int(U64.unpack_from(self.waiter, WAITER_BYTES - U64.size)[0])
+
+
+class Line:
+    """A line in the tables ``first`` and ``first + 1`` of a partition."""
+
+    __slots__ = ("_entries_table", "_places_table")
+
+    def __init__(self, first: int) -> None:
+        self._entries_table: Final = first
+        self._places_table: Final = first + 1
+
+    def join(self, ctx: Context, place: bytes, load: bytes = b"") -> None:
+        """Defers the reply to the current command, which waits at ``place``. The place must be free."""
+        ctx.hold()
+        waiter = ctx.defer()
+        ctx.table(self._entries_table).put(place, waiter + load)
+        ctx.table(self._places_table).put(waiter, place)
+
+    def move(self, ctx: Context, entry: LineEntry, place: bytes) -> None:
+        """Moves a waiter to ``place``, which must be free."""
+        entries = ctx.table(self._entries_table)
+        entries.delete(entry.place)
+        entries.put(place, entry.waiter + entry.load)
+        ctx.table(self._places_table).put(entry.waiter, place)
+
+    def at(self, view: View, place: bytes) -> LineEntry | None:
+        """Returns the waiter at ``place``, or None."""
+        row = view.view(self._entries_table).get(place)
+        return None if row is None else _line_entry(place, row)
+
+    def first(self, view: View, start: bytes, end: bytes | None = None) -> LineEntry | None:
+        """Returns the first waiter from the place ``start`` up to but not including ``end``, or None."""
+        found = next(view.view(self._entries_table).scan(start, end), None)
+        return None if found is None else _line_entry(*found)
+
+    def remove(self, ctx: Context, entry: LineEntry) -> None:
+        """Removes a waiter from the line. Its hold on the session stays: the caller releases it, or keeps it
+        for what the waiter is granted."""
+        ctx.table(self._entries_table).delete(entry.place)
+        ctx.table(self._places_table).delete(entry.waiter)
+
+    def behind(self, view: View, place: bytes) -> Iterator[LineEntry]:
+        """All behind ``place`` (empty: all), in order."""
+        for found, row in view.view(self._entries_table).scan(place + b"\x00" if place else b""):
+            yield _line_entry(found, row)
+
+    def withdraw(self, ctx: Context, waiter: bytes) -> LineEntry | None:
+        """Removes a waiter and its hold on the session. Returns None if it is not in the line."""
+        place = ctx.table(self._places_table).get(waiter)
+        entry = None if place is None else self.at(ctx, place)
+        if entry is not None:
+            self.remove(ctx, entry)
+            ctx.unhold(entry.session)
+        return entry
+
+    def drop(self, ctx: Context, session: int) -> list[LineEntry]:
+        """Removes up to ``SLICE_WAITERS`` waiters of an ended session and returns them. If there are fewer,
+        none is left."""
+        rows = ctx.table(self._places_table).scan(U64.pack(session), U64.pack(session + 1))
+        places = [place for _, place in islice(rows, SLICE_WAITERS)]
+        entries = [entry for place in places if (entry := self.at(ctx, place)) is not None]
+        for entry in entries:
+            self.remove(ctx, entry)
+        return entries
+
+
+def _line_entry(place: bytes, row: bytes) -> LineEntry:
+    return LineEntry(place, row[:WAITER_BYTES], row[WAITER_BYTES:])

@@ -1,0 +1,358 @@
+"""The base class of replicated state machines, and the context through which they reach their state.
+
+Each type of primitive has one state machine object. The object itself keeps nothing: the state is in tables,
+which the context gives it for one partition of one primitive. Replicas apply the same log and must end up
+equal, so a state machine is deterministic: it has no clock, no randomness, no float arithmetic and no
+iteration over sets, and it reads only its arguments and tables. Time is the group's log time. A command
+touches at most ``ROWS_A_COMMAND_MAX`` rows; longer work arms a timer that is due at once and continues in
+slices.
+
+These are base classes rather than protocols so that compiled code calls compiled code directly. Subclasses of
+the decorated ones, such as a test's own machine, need not be compiled.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from typing import Any, ClassVar, Final
+
+from quorate.primitives.compiling import mypyc_attr
+from quorate.primitives.errors import Code
+from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.operations import Operations
+
+Result = tuple[int, bytes]
+"""An answer's code (see ``errors.Code``) and its result."""
+
+OK: Final[Result] = (0, b"")
+
+
+class RowsExceeded(Exception):
+    """A command touches too many rows."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class TableView(ABC):
+    """Ordered rows of a partition, bytes to bytes, for reading."""
+
+    __slots__ = ()
+
+    @abstractmethod
+    def get(self, key: bytes) -> bytes | None:
+        """Returns the row's value, or None."""
+
+    @abstractmethod
+    def scan(
+        self, start: bytes = b"", end: bytes | None = None, *, reverse: bool = False
+    ) -> Iterator[tuple[bytes, bytes]]:
+        """Iterates over the rows with ``start <= key < end``, in order or reversed; ``end`` None: to the
+        last."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Table(TableView):
+    """Ordered rows of a partition, for reading and writing."""
+
+    __slots__ = ()
+
+    @abstractmethod
+    def put(self, key: bytes, value: bytes) -> None:
+        """Sets the row."""
+
+    @abstractmethod
+    def delete(self, key: bytes) -> None:
+        """Removes the row, if there is one."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class View(ABC):
+    """What a query may read: the applied state. Do not set its attributes."""
+
+    __slots__ = ("level", "log_time_ms", "revision")
+
+    level: int
+    """The level at which the group applies this. An entry has the same effect in every release, so what a new
+    release does differently depends on it: ``if ctx.level >= LEVEL_OF_HOLDS:``. In queries: that of the last
+    entry."""
+    revision: Revision
+    """The revision of the last command that the group applied."""
+    log_time_ms: int
+    """The log time of that command, which goes on when the partition's slot moves to another group. In
+    queries: the present log time, as far as the replica knows it."""
+
+    @property
+    @abstractmethod
+    def primitive(self) -> PrimitiveId:
+        """The id of the primitive."""
+
+    @property
+    @abstractmethod
+    def partition(self) -> int:
+        """The number of the partition; 0 for a pinned primitive."""
+
+    @property
+    @abstractmethod
+    def config(self) -> bytes:
+        """The configuration that the primitive was created with."""
+
+    @abstractmethod
+    def view(self, number: int) -> TableView:
+        """Returns table ``number`` (0 to 255) of this partition, for reading."""
+
+    @abstractmethod
+    def alive(self, session: int) -> bool:
+        """Returns whether the session that has this number in the partition's slot is alive."""
+
+    @abstractmethod
+    def ended(self) -> list[int]:
+        """Returns the numbers of ended sessions, ascending, that have used the partition's slot, and for
+        which :meth:`Machine.session_ended` may still have to be called. Mostly there are none."""
+
+    @abstractmethod
+    def event(self, event_id: bytes) -> bytes | None:
+        """Returns the value of an event of this partition, or None if the history no longer has it."""
+
+    @abstractmethod
+    def changes_after(self, revision: int) -> Iterator[tuple[bytes, int]]:
+        """Iterates over the key and the size of each event behind a revision, which the history must still
+        have. Emit no event meanwhile."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Context(View):
+    """What a command, a timer or the end of a session may do. If it fails, all its changes are undone."""
+
+    __slots__ = ("sequence", "served_ms", "session")
+
+    session: int
+    """The number that the session of this command has in the partition's slot; 0 in timers and internal
+    operations."""
+    sequence: int
+    """The command's number within its session and slot; 0 in timers and internal operations."""
+    served_ms: int
+    """In timers: for how long the group's leader has served without an outage. Below 0 if it does not say, as
+    below level 9."""
+
+    @abstractmethod
+    def table(self, number: int) -> Table:
+        """Returns table ``number`` (0 to 255) of this partition, for reading and writing."""
+
+    @abstractmethod
+    def allow(self, rows: int) -> None:
+        """Lets this command write so many rows beyond the usual limit, and scan accordingly."""
+
+    @abstractmethod
+    def arm(self, deadline_ms: int, payload: bytes) -> bytes:
+        """Calls :meth:`Machine.timer` with ``payload`` when log time reaches ``deadline_ms`` (0: at once, as
+        a command of its own). Returns a handle of 16 bytes for :meth:`disarm`."""
+
+    @abstractmethod
+    def disarm(self, handle: bytes) -> None:
+        """Cancels a timer. Does nothing if it has fired."""
+
+    @abstractmethod
+    def defer(self) -> bytes:
+        """Defers the reply to this command; return ``(Code.PENDING, b"")`` then. Store the waiter that this
+        returns in a row, and pass it to :meth:`answer` once. It has 18 bytes: session number (8), slot,
+        sequence."""
+
+    @abstractmethod
+    def answer(self, waiter: bytes, result: Result) -> None:
+        """Sends a deferred reply, with the revision of this command. Does nothing if its session has
+        ended."""
+
+    @abstractmethod
+    def hold(self) -> None:
+        """Notes that the session holds something here, so that :meth:`Machine.session_ended` is called when
+        it ends. Holds are counted."""
+
+    @abstractmethod
+    def hold_again(self, session: int) -> None:
+        """Adds a hold of a live session that has one here already, whichever session's command this is."""
+
+    @abstractmethod
+    def unhold(self, session: int) -> None:
+        """Undoes one :meth:`hold` of ``session``."""
+
+    @abstractmethod
+    def use(self) -> bool:
+        """Notes that the partition's holders change, and returns whether anything may be granted: not while
+        its deletion waits for them. A state machine with a :meth:`Machine.keeper` calls this before each
+        grant, and whenever a hold ends."""
+
+    @abstractmethod
+    def emit(
+        self, kind: int, key: bytes, value: bytes = b"", *, previous: bytes = b"", kept: bool = False
+    ) -> bytes:
+        """Appends an event to this partition's history, for watches, and returns its id of 10 bytes: the
+        revision of this command and the event's number in it. ``kind`` is one of ``watch.EventKind`` or the
+        machine's own. An empty ``key`` stands for all keys.
+
+        ``kept``: the event's value outlives the history. So a state machine can store the event id in a row
+        of its own, and the value is stored only once. The value is dropped after :meth:`release`, or when a
+        later event that named this one as ``previous`` has left the history.
+        """
+
+    @abstractmethod
+    def release(self, event_id: bytes) -> None:
+        """Lets the value of a kept event go with the history. For values that are removed without an event;
+        do not call it for one that an event named as ``previous``."""
+
+    @abstractmethod
+    def forget(self, revision: int, *, keeps_last: bool = False) -> None:
+        """Asks the host to remove the events up to that revision from the history, in slices. For state
+        machines that keep their history. ``keeps_last``: the events of that revision itself stay, but the
+        values that they replaced go, and they no longer name a ``previous`` one."""
+
+
+class CatalogContext(Context):
+    """What the catalog may do beyond other state machines."""
+
+    __slots__ = ()
+
+    @property
+    @abstractmethod
+    def slot(self) -> SlotId:
+        """The slot whose catalog this is."""
+
+    @abstractmethod
+    def group_names(self) -> Table:
+        """Returns the table of all names in the group, for listings. Its keys are like those of ``NAMES``."""
+
+    @abstractmethod
+    def type_name(self, type: int) -> str | None:
+        """Returns the name of a type, or None if there is no state machine for it."""
+
+    @abstractmethod
+    def objection(self, type: int, config: bytes) -> str:
+        """Like :meth:`Machine.objection`."""
+
+    @abstractmethod
+    def open(self, type: int, config: bytes, remains: Sequence[bytes] = ()) -> None:
+        """Opens partition 0 of the primitive that this command creates, in this slot. ``remains``: what
+        former ones have left, see :meth:`Machine.inherit`. Raises ValueError for an unknown type."""
+
+    @abstractmethod
+    def holds_only(self, type: int) -> bool:
+        """Returns :attr:`Machine.HOLDS_ONLY` of a type."""
+
+    @abstractmethod
+    def drain(self, revision: Revision) -> bool:
+        """Returns whether something is held in the pinned primitive that was created in this slot at
+        ``revision``. If so, the host deletes it and frees its name when the holders have let go."""
+
+    @abstractmethod
+    def close(self, revision: Revision) -> bytes:
+        """Deletes the only partition of the pinned primitive that was created in this slot at ``revision``.
+        Returns what it leaves, see :meth:`Machine.remains`."""
+
+    @abstractmethod
+    def delete(self, revision: Revision, partitions: int) -> None:
+        """Asks the group's leader to delete the partitions of a primitive that was created in this slot at
+        ``revision``. Later leaders continue, until
+        :meth:`~quorate.primitives.host.catalog.CatalogMachine.freed` is called."""
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class Machine:
+    """The replicated half of a type of primitive. Its methods depend only on the context and their arguments.
+
+    To refuse a command, return a :data:`Result` with a code other than ``OK``. If a method raises, the
+    command is answered with ``MACHINE_FAILED`` and its changes are undone.
+    """
+
+    TYPE: ClassVar[int]
+    """The type's number on the wire and in logs."""
+    NAME: ClassVar[str]
+    """The type's name, as in ``client.map``."""
+    OPERATIONS: ClassVar[Operations] = Operations({}, {})
+    """What clients may ask; a leader refuses everything else."""
+    KEEPS_HISTORY: ClassVar[bool] = False
+    """Whether events stay in the history until the state machine calls :meth:`Context.forget`."""
+    IS_COMPARED: ClassVar[bool] = False
+    """Whether the host compares the results of its replicas, since it runs code of users, which may not be
+    deterministic."""
+    HOLDS_ONLY: ClassVar[bool] = False
+    """Whether it stores nothing but holders and waiters. Then the caller of a deletion does not wait for
+    them."""
+    IDLE_MS: ClassVar[int] = 0
+    """For how long it stays after it was found without a holder and a waiter; 0: until it is deleted."""
+    HAS_IDLE_ROWS: ClassVar[bool] = False
+    """Whether it may have rows or events then."""
+
+    def objection(self, config: bytes) -> str:
+        """Why a primitive cannot be created with this configuration; empty if it can."""
+        return ""
+
+    def running(self, view: View) -> tuple[str, int]:
+        """The class of a user that a partition runs, and its version. All nodes must have them. Nothing and 0
+        for other types."""
+        return "", 0
+
+    def claims(self, view: View) -> Iterator[Claim]:
+        """What live sessions hold here, and then those that wait, in their order. Nothing for types without
+        locks or the like."""
+        return iter(())
+
+    def keeper(self, view: View) -> int | None:
+        """The session of a holder for which a deletion must wait. It may have ended, and is 0 for a delay
+        that outlasts its session. None if there is no holder."""
+        return None
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether calls wait for a grant, those of ended sessions included. For types with ``IDLE_MS``."""
+        return False
+
+    def draining(self, ctx: Context) -> None:
+        """Called when a deletion begins to wait for the holders."""
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether a command whose reply may be deferred would have to wait at present. Leaders ask it before
+        they log the command, if the namespace has as many waiting calls as it may. So nothing replicated
+        depends on it."""
+        return True
+
+    def opened(self, ctx: Context) -> None:
+        """Called when a partition is created."""
+
+    def remains(self, view: View) -> bytes:
+        """What a pinned primitive that is being deleted leaves to later ones of its name and type. Most leave
+        nothing."""
+        return b""
+
+    def inherit(self, ctx: Context, remains: bytes) -> None:
+        """Called after :meth:`opened` with what a former primitive has left."""
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes a command."""
+        raise NotImplementedError
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers a query."""
+        raise NotImplementedError
+
+    def query_whole(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers a query of a transaction whose later calls change this primitive, so that the client cannot
+        ask for a second page. It may stop beyond ``REQUEST_BYTES_MAX``, which undoes the transaction."""
+        return self.query(view, op, args, body)
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """The code of a command that has answered OK with ``result``, if it is a step of a transaction.
+        CONDITION: the result says that its condition does not hold. TOO_LARGE: the result says that the
+        client has to send more commands. Either undoes the transaction."""
+        return Code.OK
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Called when the timer that was armed with ``payload`` is due."""
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Called when a session that holds something here has ended. Releases a bounded number of its holds.
+        Returns False to be called again, as a command of its own, and True when nothing is left."""
+        return True
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Called when the client cancels a deferred command: removes the waiter, or releases what the command
+        was granted; ``granted`` is then the result of the reply."""
+        return OK

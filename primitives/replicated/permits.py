@@ -1,0 +1,272 @@
+"""Permits that sessions hold, and the line of requests for them, for semaphores and read-write locks.
+
+A partition has a number of permits. A grant takes some of them, until it is released or its session ends.
+Requests are served in the order in which they came, so one for many permits is not passed over by later ones
+for few.
+
+The log entry that ends a session frees its permits: the first request that needs them finds them, or else the
+cleaning up after the session.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, PENDING, asks_page
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
+from quorate.primitives.replicated.machine import OK, Context, Result, View
+from quorate.primitives.wire.limits import PAGE_BYTES_MAX, PAGE_ROWS_MAX
+from quorate.primitives.wire.operations import Boolean, Bytes, Number, Operation
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+SLICE_GRANTS: Final = 100
+"""Grants that one command makes, or removes of an ended session."""
+GRANTS_A_REVISION: Final = 256
+"""A token is the revision of the command that granted, times this, plus the number of the grant in it."""
+
+GRANT: Final = struct.Struct(">QQ")
+"""The key of a grant: the session's number and the token."""
+PAGE: Final = Operation(
+    "PAGE", Bytes("after", GRANT.size, GRANT.size, or_none=True), Number("rows", 1, PAGE_ROWS_MAX),
+    Boolean("with contents"),
+)
+_STATE: Final = struct.Struct(">QQQI")
+_OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait for permits")
+
+
+class PermitsState(NamedTuple):
+    """The numbers of a partition's permits."""
+
+    limit: int
+    """All permits, free or taken."""
+    taken: int = 0
+    """It is above the limit after the limit was lowered. Permits of ended sessions may be among them."""
+    served: int = 0
+    """The ticket of the last request that left the head of the line."""
+    waiting: int = 0
+    """The number of requests in the line, including those of ended sessions."""
+
+    @property
+    def free(self) -> int:
+        """How many permits can be granted; below 0 after the limit was lowered."""
+        return self.limit - self.taken
+
+
+class Permits:
+    """The permits of a partition, in its tables 0 to 4. The only timer is that of :meth:`serve`."""
+
+    __slots__ = ("_grants_table", "_limit", "_line", "_sessions_table")
+
+    def __init__(self, limit: int) -> None:
+        """``limit`` is the number of permits unless the configuration has another one."""
+        self._limit: Final = limit
+        self._grants_table: Final = 1
+        """:data:`GRANT` → the number of permits."""
+        self._sessions_table: Final = 2
+        """Session → the permits of all its grants."""
+        self._line: Final = Line(3)
+        """A request's place is its ticket, the revision at which it came; its load, the permits it wants."""
+
+    def acquire(self, ctx: Context, permits: int, *, wait: bool) -> Result:
+        """Takes permits and answers the token, 8 bytes. If too few are free, or others wait, the reply is
+        deferred with ``wait``, otherwise CONDITION. It is CONDITION, too, if there are fewer in all."""
+        state = self.state(ctx)
+        if not state.waiting:
+            if permits > state.free:
+                state = self._reclaim(ctx, state)
+            if permits <= state.free and ctx.use():
+                ctx.hold()
+                token = self._grant(ctx, ctx.session, permits, 0)
+                self._save(ctx, state._replace(taken=state.taken + permits))
+                return Code.OK, token
+        if not wait or permits > state.limit:
+            return CONDITION
+        if state.waiting >= WAITERS_MAX:
+            return _OVERLOADED
+        self._line.join(ctx, U64.pack(ctx.revision), U64.pack(permits))
+        self._save(ctx, state._replace(waiting=state.waiting + 1))
+        return PENDING
+
+    def release(self, ctx: Context, session: int, token: int, *, keep: int = 0) -> Result:
+        """Releases a grant, or all of its permits but ``keep``. CONDITION if the session has no such grant,
+        or one of fewer permits."""
+        if not 0 < token < 1 << 64:
+            return CONDITION
+        key = GRANT.pack(session, token)
+        grants = ctx.table(self._grants_table)
+        row = grants.get(key)
+        if row is None or U64.unpack(row)[0] < keep:
+            return CONDITION
+        freed = U64.unpack(row)[0] - keep
+        if keep:
+            grants.put(key, U64.pack(keep))
+        else:
+            grants.delete(key)
+            ctx.unhold(session)
+        self._count(ctx, session, -freed)
+        state = self.state(ctx)
+        self.serve(ctx, state._replace(taken=state.taken - freed))
+        return OK
+
+    def resize(self, ctx: Context, limit: int) -> None:
+        """Sets the number of all permits. Grants stay, even if they are more."""
+        self.serve(ctx, self.state(ctx)._replace(limit=limit))
+
+    def serve(self, ctx: Context, state: PermitsState, looks: int = SLICE_GRANTS) -> None:
+        """Grants permits to the first in the line while enough are free, and saves the state. After ``looks``
+        requests, a timer continues."""
+        if not ctx.use():
+            self._save(ctx, state)
+            return
+        for number in range(looks):
+            entry = self._first(ctx, state)
+            if entry is None:
+                break
+            permits, alive = int(U64.unpack(entry.load)[0]), ctx.alive(entry.session)
+            if alive and state.free < permits <= state.limit:
+                break
+            self._line.remove(ctx, entry)
+            state = state._replace(served=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
+            if not alive:
+                continue
+            if permits > state.limit:
+                ctx.unhold(entry.session)
+                ctx.answer(entry.waiter, CONDITION)
+            else:
+                token = self._grant(ctx, entry.session, permits, number)
+                state = state._replace(taken=state.taken + permits)
+                ctx.answer(entry.waiter, (Code.OK, token))
+        else:
+            if state.waiting:
+                ctx.arm(0, b"")
+        self._save(ctx, state)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Frees all permits of a session, and removes a slice of its grants and requests. Returns whether
+        nothing is left."""
+        state = self._free(ctx, self.state(ctx), session)
+        grants = ctx.table(self._grants_table)
+        found = list(islice(grants.scan(U64.pack(session), U64.pack(session + 1)), SLICE_GRANTS))
+        for key, _ in found:
+            grants.delete(key)
+        entries = self._line.drop(ctx, session)
+        self.serve(ctx, state._replace(waiting=state.waiting - len(entries)), SLICE_GRANTS // 2)
+        return len(found) < SLICE_GRANTS and len(entries) < SLICE_WAITERS
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a request, or releases what it was granted. Does nothing if it is neither."""
+        if granted is not None:
+            if len(granted) == U64.size:
+                self.release(ctx, U64.unpack_from(waiter)[0], U64.unpack(granted)[0])
+        elif self._line.withdraw(ctx, waiter) is not None:
+            state = self.state(ctx)
+            # Those behind it may want fewer permits.
+            self.serve(ctx, state._replace(waiting=state.waiting - 1))
+        return OK
+
+    def would_wait(self, view: View, permits: int) -> bool:
+        """Whether a call that takes this many permits would have to wait."""
+        return self.state(view).waiting > 0 or permits > self.free(view)
+
+    def keeper(self, view: View) -> int | None:
+        """See :meth:`Machine.keeper`."""
+        for key, _ in view.view(self._grants_table).scan():
+            return int(U64.unpack_from(key)[0])
+        return None
+
+    def claims(self, view: View) -> Iterator[tuple[int, bool, int, int]]:
+        """The session of each grant, and then of each request in the line, with ``True``, the permits and the
+        number of the claim."""
+        for key, row in view.view(self._grants_table).scan():
+            session, token = GRANT.unpack(key)
+            if view.alive(session):
+                yield session, False, U64.unpack(row)[0], token
+        for entry in self._line.behind(view, b""):
+            if view.alive(entry.session):
+                yield entry.session, True, U64.unpack(entry.load)[0], entry.sequence
+
+    def state(self, view: View) -> PermitsState:
+        """Returns the present numbers."""
+        row = view.view(0).get(b"")
+        if row is not None:
+            return PermitsState(*_STATE.unpack(row))
+        return PermitsState(self._first_limit(view))
+
+    def free(self, view: View) -> int:
+        """Returns how many permits are free, those of ended sessions included."""
+        state, sessions = self.state(view), view.view(self._sessions_table)
+        rows = [sessions.get(U64.pack(session)) for session in view.ended()] if state.taken else []
+        return max(0, state.free + sum(int(U64.unpack(row)[0]) for row in rows if row is not None))
+
+    def page(self, view: View, args: list[Any]) -> Result:
+        """Answers :data:`PAGE`: the grants of live sessions, each with its permits."""
+        if not asks_page(args):
+            return BAD_ARGS
+        after, rows_max, values = args
+        if type(after) is not bytes or len(after) not in (0, GRANT.size):
+            return BAD_ARGS
+        rows = view.view(self._grants_table).scan(after + b"\x00" if after else b"")
+        found = ((key, row if values else b"") for key, row in rows if view.alive(U64.unpack_from(key)[0]))
+        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+    def _first_limit(self, view: View) -> int:
+        config = view.config
+        return int(U64.unpack(config)[0]) if len(config) == U64.size else self._limit
+
+    def _first(self, view: View, state: PermitsState) -> LineEntry | None:
+        if not state.waiting:
+            return None
+        entry = self._line.first(view, U64.pack(state.served))
+        if entry is None:
+            raise InvariantViolation(f"a line for permits lacks {state.waiting} requests that it counts")
+        return entry
+
+    def _grant(self, ctx: Context, session: int, permits: int, number: int) -> bytes:
+        """Notes the grant of that number in this command, and returns its token."""
+        token = ctx.revision * GRANTS_A_REVISION + number
+        ctx.table(self._grants_table).put(GRANT.pack(session, token), U64.pack(permits))
+        self._count(ctx, session, permits)
+        return U64.pack(token)
+
+    def _count(self, ctx: Context, session: int, change: int) -> None:
+        """Changes the number of permits that a session has."""
+        sessions, key = ctx.table(self._sessions_table), U64.pack(session)
+        row = sessions.get(key)
+        permits = change + (0 if row is None else int(U64.unpack(row)[0]))
+        if permits:
+            sessions.put(key, U64.pack(permits))
+        else:
+            sessions.delete(key)
+
+    def _free(self, ctx: Context, state: PermitsState, session: int) -> PermitsState:
+        """Frees all permits of an ended session."""
+        sessions, key = ctx.table(self._sessions_table), U64.pack(session)
+        row = sessions.get(key)
+        if row is None:
+            return state
+        sessions.delete(key)
+        return state._replace(taken=state.taken - U64.unpack(row)[0])
+
+    def _reclaim(self, ctx: Context, state: PermitsState) -> PermitsState:
+        """Frees the permits of sessions that have ended, up to a slice of them."""
+        before, freed = state, 0
+        for session in ctx.ended() if state.taken else []:
+            after = self._free(ctx, state, session)
+            freed += after is not state
+            state = after
+            if freed == SLICE_GRANTS:
+                break
+        if state is not before:
+            self._save(ctx, state)
+        return state
+
+    def _save(self, ctx: Context, state: PermitsState) -> None:
+        if state.taken or state.waiting or state.limit != self._first_limit(ctx):
+            ctx.table(0).put(b"", _STATE.pack(*state))
+        else:
+            ctx.table(0).delete(b"")

@@ -1,0 +1,224 @@
+"""What sorted maps and sorted sets add to the state machines of maps and sets.
+
+Both keep their entries as ``entries`` does, in the order of their keys. So a partition finds the first or
+last entry of a range without looking at the others.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.replicated import entries
+from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_KEY, BAD_VALUE, CONDITION, TOO_LARGE, within
+from quorate.primitives.replicated.entries import META, claim, meta_of, write
+from quorate.primitives.replicated.machine import Context, Result, View
+from quorate.primitives.wire.limits import (
+    ENCODED_KEY_BYTES_MAX,
+    KEY_BYTES_MAX,
+    PAGE_BYTES_MAX,
+    PAGE_ROWS_MAX,
+    TTL_MS_MAX,
+    VALUE_BYTES_MAX,
+)
+from quorate.primitives.wire.operations import (
+    TTL,
+    Argument,
+    Body,
+    Boolean,
+    Bytes,
+    Flags,
+    Key,
+    Number,
+    Operation,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+DIGITS: Final = 16
+"""The decimal digits of the number at the end of a generated key."""
+NUMBER_MAX: Final = 10**DIGITS - 1
+PREFIX_BYTES_MAX: Final = KEY_BYTES_MAX - DIGITS
+
+
+class Op:
+    """Commands, beyond those of maps and sets. Never renumber: they are in logs."""
+
+    POP: Final = 32
+    """``[start, end, last]``: removes the first or, with ``last``, the last entry from ``start`` to before
+    ``end`` (empty: no bound), and answers it as a page. CONDITION: there is none. If the answer is not empty
+    then, the entries there belong to ended sessions and are being removed: ask again."""
+    APPEND: Final = 33
+    """``[prefix, number, ttl, flags]``: sets a new entry, whose key is ``prefix`` and ``number`` in 16
+    digits, and answers the key. With 0, the partition chooses a number above all that it chose before;
+    otherwise CONDITION if the entry exists. Sets take no flags."""
+    NUMBER: Final = 34
+    """``[]``: answers a new number, 8 bytes, for APPEND in another partition."""
+
+
+class Flag:
+    """The flag of APPEND."""
+
+    SESSION: Final = 16
+    """Without a time to live: the entry ends with the session."""
+
+
+class QueryOp:
+    """Queries, beyond those of maps and sets."""
+
+    RANGE: Final = 32
+    """``[start, end, rows, contents, reverse]``: a page of the entries from ``start`` to before ``end``
+    (empty: no bound), in order or reversed; see ``pages``."""
+
+
+_BOUND_BYTES_MAX: Final = ENCODED_KEY_BYTES_MAX + 1
+"""A bound may lie just behind a key."""
+_START: Final = Bytes("start", 0, _BOUND_BYTES_MAX)
+_END: Final = Bytes("end", 0, _BOUND_BYTES_MAX)
+_VOID_MAX: Final = 1000
+"""The entries of ended sessions that one command passes."""
+_NUMBERED: Final = b"number"
+"""The key of the row of ``META`` with the last number that was chosen. It outlives the entries."""
+OVERFLOW: Final[Result] = (Code.OVERFLOW, b"all numbers of generated keys are used up")
+
+POP: Final = Operation("POP", _START, _END, Boolean("last"), space=Space.FREES)
+NUMBER: Final = Operation("NUMBER", space=Space.TAKES)
+RANGE: Final = Operation(
+    "RANGE", _START, _END, Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents"), Boolean("reverse")
+)
+
+
+class Prefix(Key):
+    """The beginning of a generated key: an encoded text or bytes."""
+
+    __slots__ = ()
+
+    def __init__(self) -> None:
+        Argument.__init__(self, "prefix", f"02 and bytes, or 03 and UTF-8, {PREFIX_BYTES_MAX + 1} at most")
+
+    def size(self, item: Any) -> int:
+        return super().size(item) if is_prefix(item) else 0
+
+
+_NUMBER: Final = Number("number", 0, NUMBER_MAX)
+APPEND_ENTRY: Final = Operation(
+    "APPEND", Prefix(), _NUMBER, Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION), Flags(Flag.SESSION),
+    body=Body.VALUE, space=Space.TAKES,
+)
+APPEND_ELEMENT: Final = Operation("APPEND", Prefix(), _NUMBER, TTL, space=Space.TAKES)
+
+
+def is_prefix(item: Any) -> bool:
+    """Returns whether a number can follow ``item`` in an encoded key. Those of integers have a fixed size."""
+    return type(item) is bytes and 0 < len(item) <= PREFIX_BYTES_MAX + 1 and item[:1] in (b"\x02", b"\x03")
+
+
+def numbered(prefix: bytes, number: int) -> bytes:
+    """The encoded key with this number behind ``prefix``."""
+    return prefix + str(number).zfill(DIGITS).encode()
+
+
+def apply(ctx: Context, op: int, args: list[Any], body: bytes, *, has_values: bool) -> Result | None:
+    """Executes one of :class:`Op`; None if ``op`` is another operation."""
+    if op == Op.POP:
+        return BAD_ARGS if body else _pop(ctx, args)
+    if op == Op.APPEND:
+        return _append(ctx, args, body, has_values)
+    if op == Op.NUMBER:
+        return BAD_ARGS if args or body else _number(ctx)
+    return None
+
+
+def query(view: View, op: int, args: list[Any]) -> Result | None:
+    """Answers one of :class:`QueryOp`; None if ``op`` is another query."""
+    if op != QueryOp.RANGE:
+        return None
+    if len(args) != 5 or not within(args[2], 1, PAGE_ROWS_MAX):
+        return BAD_ARGS
+    start, end, rows_max, values, reverse = args
+    if type(values) is not bool or type(reverse) is not bool:
+        return BAD_ARGS
+    if not _is_bound(start) or not _is_bound(end):
+        return BAD_KEY
+    found = entries.between(view, meta_of(view)[:8], start, end, values=values, reverse=reverse)
+    return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+
+def _is_bound(item: Any) -> bool:
+    return type(item) is bytes and len(item) <= _BOUND_BYTES_MAX
+
+
+def _pop(ctx: Context, args: list[Any]) -> Result:
+    if len(args) != 3 or type(args[2]) is not bool:
+        return BAD_ARGS
+    start, end, last = args
+    if not _is_bound(start) or not _is_bound(end):
+        return BAD_KEY
+    meta = meta_of(ctx)
+    incarnation = meta[:8]
+    high = incarnation + end if end else U64.pack(U64.unpack(incarnation)[0] + 1)
+    passed = 0
+    for at, row in ctx.table(entries.ENTRIES).scan(incarnation + start, high, reverse=last):
+        if entries.is_void(ctx, row):
+            passed += 1
+            if passed == _VOID_MAX:
+                return Code.CONDITION, b"\x01"
+            continue
+        page = encode_page([(at[8:], entries.shown(ctx, row))], 1, PAGE_BYTES_MAX)
+        entries.delete(ctx, at, meta, row)
+        return Code.OK, page
+    return CONDITION
+
+
+def _append(ctx: Context, args: list[Any], body: bytes, has_values: bool) -> Result:
+    if len(args) != 3 + has_values:
+        return BAD_ARGS
+    prefix, number, ttl_ms = args[:3]
+    if not within(number, 0, NUMBER_MAX) or not within(ttl_ms, 0, TTL_MS_MAX):
+        return BAD_ARGS
+    flags = args[3] if has_values else 0
+    if flags != 0 and (flags != Flag.SESSION or ttl_ms):
+        return BAD_ARGS
+    if not is_prefix(prefix):
+        return BAD_KEY
+    if bool(body) is not has_values:
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    if not number:
+        number = choose(ctx, prefix)
+        if not number:
+            return OVERFLOW
+    key = numbered(prefix, number)
+    row, meta = claim(ctx, meta_of(ctx), entries.place(meta_of(ctx), key))
+    if row is not None:
+        return CONDITION
+    write(ctx, entries.place(meta, key), meta, None, body, ttl_ms, bound=flags == Flag.SESSION)
+    return Code.OK, key
+
+
+def choose(ctx: Context, prefix: bytes, end: bytes = b"") -> int:
+    """Chooses the number of a new key, which ``end`` follows; 0 if none is left. Clients may have put entries
+    with such keys, perhaps a million in a row. The steps grow, so that it passes them quickly."""
+    number, step = _last_number(ctx), 1
+    while number + step <= NUMBER_MAX:
+        number += step
+        if entries.find(ctx, entries.place(meta_of(ctx), numbered(prefix, number) + end)) is None:
+            ctx.table(META).put(_NUMBERED, U64.pack(number))
+            return number
+        step *= 2
+    return 0
+
+
+def _last_number(view: View) -> int:
+    row = view.view(META).get(_NUMBERED)
+    return 0 if row is None else int(U64.unpack(row)[0])
+
+
+def _number(ctx: Context) -> Result:
+    number = _last_number(ctx) + 1
+    if number > NUMBER_MAX:
+        return OVERFLOW
+    ctx.table(META).put(_NUMBERED, U64.pack(number))
+    return Code.OK, U64.pack(number)

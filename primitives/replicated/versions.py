@@ -1,0 +1,531 @@
+"""The entries of ``kv`` and ``etcd`` key spaces, and what they were at earlier revisions.
+
+An entry's row begins with the id of the event that set its value. The *head* follows: it belongs to the type,
+and its last 8 bytes are the entry's lease. The event has the head, too, and then the entry's value. When the
+entry changes, its row moves to ``VERSIONS`` and says there until when it held. So the state at an earlier
+revision is what holds there, in both tables. Table ``ENDED`` finds the versions that a compaction removes.
+All revisions here are those of the Raft group.
+
+Many entries are removed at once by a *removal*: a range in which every older entry has ended. Slices move the
+rows of these entries later. Until then each reader checks the removals.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from functools import lru_cache
+from heapq import merge
+from itertools import islice
+from operator import itemgetter
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.records import U32, U64
+
+META: Final = 0
+"""By name: a few single rows, see below."""
+ENTRIES: Final = 1
+"""By key: event id (10 bytes) and the type's head."""
+VERSIONS: Final = 2
+"""By *place* and revision: until which revision it held (8 bytes), then the row as it was in ``ENTRIES``."""
+ENDED: Final = 3
+"""By the revision at which a version ended, its place and its own revision: a byte if no event names the
+version's value as replaced."""
+MARKS: Final = 4
+"""By log time: the revision that was reached then."""
+ATTACHED: Final = 5
+"""By lease and key: nothing."""
+
+RANGE_REMOVED: Final = 16
+"""The kind of an event: a range of entries was removed at once. Its value has a head, the length of the
+range's start (4 bytes), start and end."""
+SINGLE_REMOVALS_MAX: Final = 8
+"""If a range has more entries, they are removed at once."""
+REMOVALS_MAX: Final = 16
+"""Removals whose entries are still in ``ENTRIES``."""
+SLICE_ROWS: Final = 100
+"""Entries or versions that a slice removes."""
+PASSED_MAX: Final = 2000
+"""Entries that a slice looks at."""
+MARK_ROWS: Final = 500
+MARKS_MAX: Final = 10
+"""A query passes about this many times ``MARK_ROWS`` rows that do not count."""
+VERSIONS_PASSED_MAX: Final = 16
+"""If a key has more versions, a listing finds the right one instead of passing all."""
+EVENT_ID_BYTES: Final = 10
+
+_COMPACTED: Final = b"compacted"
+"""The oldest revision that can be read."""
+LOST: Final = b"lost"
+"""The revisions that were lost when the cluster was restored from a backup, or recovered. Nothing else writes
+the row; see :func:`add_lost`."""
+_REMOVALS: Final = b"removals"
+"""The removals whose entries are still in ``ENTRIES``, in their order."""
+_REMOVAL: Final = struct.Struct(">10sHH")
+"""A removal's event id, and the lengths of its start and end, which follow."""
+_KEEP: Final = b"keep"
+"""How long versions are kept, in ms."""
+_MARKING: Final = b"marking"
+"""Whether a timer is armed that will note the time and the revision."""
+_MARKS_PER_PERIOD: Final = 8
+"""So many marks are set in the time that versions are kept."""
+_MARK_MS_MIN: Final = 1000
+_NO_LEASE: Final = bytes(8)
+_BEHIND_VERSIONS: Final = b"\xff" * 9
+"""Behind a place: follows its versions, and comes before the next place."""
+_COMPACT: Final = b"\x00"
+_REMOVE: Final = b"\x01"
+_MARK: Final = b"\x02"
+
+Row = tuple[bytes, bytes]
+"""A key, and an entry's row."""
+
+
+class Busy(Exception):
+    """A command would pass too many entries of removed ranges."""
+
+
+class Passing:
+    """How many entries a command may still look at."""
+
+    __slots__ = ("left",)
+
+    def __init__(self, left: int) -> None:
+        self.left = left
+
+    def one(self) -> None:
+        """Counts an entry. Raises :class:`Busy`."""
+        self.left -= 1
+        if self.left < 0:
+            raise Busy
+
+
+class _Removal(NamedTuple):
+    """A range of entries that were removed at once."""
+
+    event_id: bytes
+    start: bytes
+    end: bytes
+    """Empty: to the last."""
+
+
+# --- Reading ----------------------------------------------------------------------------------------------
+
+
+def compacted(view: View) -> int:
+    """The oldest revision that can be read; 0: any."""
+    return int(U64.unpack(view.view(META).get(_COMPACTED) or bytes(8))[0])
+
+
+def add_lost(row: bytes, last: int, first: int) -> bytes:
+    """Adds to the row ``LOST`` what lies between the ``last`` revision that is left and the ``first`` one
+    with which the cluster goes on."""
+    if row and U64.unpack_from(row, len(row) - 8)[0] >= last:  # An interrupted recovery is repeated.
+        return row[:-8] + U64.pack(first)
+    return row + U64.pack(last) + U64.pack(first)
+
+
+def lost(row: bytes, revision: int) -> int | None:
+    """The last revision that was left when ``revision`` was lost; None if it was not lost. ``row``: ``LOST``.
+    """
+    for at in range(0, len(row), 16):
+        last = int(U64.unpack_from(row, at)[0])
+        if last < revision < U64.unpack_from(row, at + 8)[0]:
+            return last
+    return None
+
+
+def lost_text(revision: int, last: int) -> str:
+    """Says that a revision was lost."""
+    return (
+        f"revision {revision} was lost when the cluster was restored from a backup, or recovered: what is"
+        f" left ended at {last}; read everything anew"
+    )
+
+
+def revision_of(row: bytes) -> int:
+    """The revision at which the row was written."""
+    return int(U64.unpack_from(row)[0])
+
+
+def lease_of(row: bytes) -> bytes:
+    """The entry's lease, 8 bytes."""
+    return row[-8:]
+
+
+def content(view: View, row: bytes) -> bytes:
+    """The entry's head and its value."""
+    found = view.event(row[:EVENT_ID_BYTES])
+    if found is None:
+        raise InvariantViolation("an entry without the event that set it")
+    return found
+
+
+def value_of(view: View, row: bytes) -> bytes:
+    """The entry's value."""
+    return content(view, row)[len(row) - EVENT_ID_BYTES :]
+
+
+def find(view: View, key: bytes, revision: int = 0) -> bytes | None:
+    """Returns the entry's row at a revision (0: now), or None."""
+    row = view.view(ENTRIES).get(key)
+    if row is not None and (not revision or revision_of(row) <= revision):
+        return row if _holds(_removals(view), key, row, revision) else None
+    return _version(view, _place(key), revision) if revision else None
+
+
+def between(
+    view: View, start: bytes, end: bytes, revision: int = 0, *, reverse: bool = False,
+    passing: Passing | None = None,
+) -> Iterator[Row]:
+    """Iterates over the entries from ``start`` to before ``end`` (empty: to the last) at a revision (0: now),
+    in order or reversed. Without ``passing``, there is a key with an empty row now and then, after
+    ``MARK_ROWS`` rows that do not count: see :class:`Bounded`."""
+    now = _held(view, start, end, revision, reverse, passing)
+    if not revision:
+        return now
+    former = _former(view, start, end, revision, reverse, passing)
+    return merge(now, former, key=itemgetter(0), reverse=reverse)
+
+
+class Bounded:
+    """Iterates like :func:`between`, but ends early when too many rows do not count."""
+
+    __slots__ = ("_rows", "reached")
+
+    def __init__(self, rows: Iterator[Row]) -> None:
+        self._rows: Final = rows
+        self.reached = b""
+        """The last key that was passed, if it ended early."""
+
+    def rows(self) -> Iterator[Row]:
+        """The entries."""
+        left = MARKS_MAX
+        last = b""
+        for key, row in self._rows:
+            if last and key != last:  # Both tables may have the key.
+                self.reached = last
+                return
+            if row:
+                yield key, row
+                continue
+            left -= 1
+            if left <= 0:
+                last = key
+
+
+def _held(
+    view: View, start: bytes, end: bytes, revision: int, reverse: bool, passing: Passing | None
+) -> Iterator[Row]:
+    """The entries that held at a revision and have not changed since."""
+    removals = _removals(view)
+    passed = 0
+    for key, row in view.view(ENTRIES).scan(start, end or None, reverse=reverse):
+        if passing is not None:
+            passing.one()
+        if (not revision or revision_of(row) <= revision) and _holds(removals, key, row, revision):
+            yield key, row
+        elif passing is None:
+            passed += 1
+            if passed % MARK_ROWS == 0:
+                yield key, b""
+
+
+def _former(
+    view: View, start: bytes, end: bytes, revision: int, reverse: bool, passing: Passing | None = None
+) -> Iterator[Row]:
+    """The entries that held at a revision and have changed since."""
+    first, last = _escaped(start), _escaped(end) if end else None
+    passed = 0
+    while last is None or first < last:
+        place = b""
+        count = 0
+        is_found = False
+        for at, version in view.view(VERSIONS).scan(first, last, reverse=reverse):
+            if passing is not None:
+                passing.one()
+            if at[:-8] != place:
+                place, count, is_found = at[:-8], 0, False
+            count += 1
+            if count > VERSIONS_PASSED_MAX:
+                break
+            if not is_found and revision_of(version[8:]) <= revision < revision_of(version):
+                is_found = True
+                yield _key_at(place), version[8:]
+                continue
+            passed += 1
+            if passing is None and passed % MARK_ROWS == 0:
+                yield _key_at(place), b""
+        else:
+            return
+        # The key has many versions, so go on behind them.
+        held = None if is_found else _version(view, place, revision)
+        if held is not None:
+            yield _key_at(place), held
+        if reverse:
+            last = place
+        else:
+            first = place + _BEHIND_VERSIONS
+
+
+def _version(view: View, place: bytes, revision: int) -> bytes | None:
+    """The row that held at a revision, of a key that has changed since."""
+    for _, version in view.view(VERSIONS).scan(place, place + U64.pack(revision + 1), reverse=True):
+        return version[8:] if revision < revision_of(version) else None
+    return None
+
+
+def _key_at(place: bytes) -> bytes:
+    return place[:-2].replace(b"\x00\xff", b"\x00")
+
+
+def _escaped(key: bytes) -> bytes:
+    return key.replace(b"\x00", b"\x00\xff")
+
+
+def _place(key: bytes) -> bytes:
+    """The key in a form that something can follow without changing the order of keys."""
+    return _escaped(key) + b"\x00\x00"
+
+
+def _removals(view: View) -> list[_Removal]:
+    """The removals whose entries may still be there, in their order."""
+    row = view.view(META).get(_REMOVALS)
+    return [] if row is None else _decode_removals(row)
+
+
+@lru_cache(maxsize=1)
+def _decode_removals(row: bytes) -> list[_Removal]:
+    """Each step of a transaction needs the same list. Do not change it."""
+    removals: list[_Removal] = []
+    at = 0
+    while at < len(row):
+        event_id, start_bytes, end_bytes = _REMOVAL.unpack_from(row, at)
+        at += _REMOVAL.size
+        middle, after = at + start_bytes, at + start_bytes + end_bytes
+        removals.append(_Removal(event_id, row[at:middle], row[middle:after]))
+        at = after
+    return removals
+
+
+def _set_removals(ctx: Context, removals: list[_Removal]) -> None:
+    if not removals:
+        ctx.table(META).delete(_REMOVALS)
+        return
+    parts: list[bytes] = []
+    for event_id, start, end in removals:
+        parts += (_REMOVAL.pack(event_id, len(start), len(end)), start, end)
+    ctx.table(META).put(_REMOVALS, b"".join(parts))
+
+
+def _ended(removals: list[_Removal], key: bytes, row: bytes) -> int:
+    """The revision at which the entry was removed with a range; 0: it was not."""
+    for removal in removals:
+        if (
+            row[:EVENT_ID_BYTES] < removal.event_id and removal.start <= key
+            and (not removal.end or key < removal.end)
+        ):
+            return revision_of(removal.event_id)
+    return 0
+
+
+def _holds(removals: list[_Removal], key: bytes, row: bytes, revision: int) -> bool:
+    """Whether the entry was not removed with a range until ``revision`` (0: now)."""
+    if not removals:
+        return True
+    ended = _ended(removals, key, row)
+    return not ended or 0 < revision < ended
+
+
+def read_range(data: bytes) -> tuple[bytes, bytes]:
+    """Decodes the start and the end in the event of a removal, behind the head."""
+    middle = U32.size + U32.unpack_from(data)[0]
+    return data[U32.size : middle], data[middle:]
+
+
+# --- Changing ---------------------------------------------------------------------------------------------
+
+
+def put(
+    ctx: Context, key: bytes, row: bytes | None, head: bytes, value: bytes, kind: int = EventKind.PUT
+) -> None:
+    """Sets an entry, whose row is ``row`` according to :func:`claim`, and emits an event of ``kind``."""
+    previous = b"" if row is None else row[:EVENT_ID_BYTES]
+    event_id = ctx.emit(kind, key, head + value, previous=previous, kept=True)
+    if row is not None:
+        _end(ctx, key, row, ctx.revision, is_replaced=True)
+    lease = lease_of(head)
+    if lease != _NO_LEASE:
+        ctx.table(ATTACHED).put(lease + key, b"")
+    ctx.table(ENTRIES).put(key, event_id + head)
+
+
+def delete(
+    ctx: Context, key: bytes, row: bytes, kind: int = EventKind.REMOVED, head: bytes = b""
+) -> None:
+    """Removes an existing entry and emits an event of ``kind``, with ``head`` as its value."""
+    ctx.emit(kind, key, head, previous=row[:EVENT_ID_BYTES])
+    _end(ctx, key, row, ctx.revision, is_replaced=True)
+    ctx.table(ENTRIES).delete(key)
+
+
+def delete_between(ctx: Context, start: bytes, end: bytes, passing: Passing, head: bytes) -> bool:
+    """Removes the entries from ``start`` to before ``end``, at once if they are many. Returns whether there
+    were any. ``head`` is that of the event then. Raises :class:`Busy`."""
+    few = list(islice(between(ctx, start, end, passing=passing), SINGLE_REMOVALS_MAX + 1))
+    if len(few) <= SINGLE_REMOVALS_MAX:
+        for key, row in few:
+            delete(ctx, key, row)
+        return bool(few)
+    delete_at_once(ctx, start, end, head)
+    return True
+
+
+def delete_at_once(ctx: Context, start: bytes, end: bytes, head: bytes, most: int = REMOVALS_MAX) -> None:
+    """Removes the entries from ``start`` to before ``end`` (empty: to the last), however many there are.
+    Raises :class:`Busy` if ``most`` removals are still being cleaned up."""
+    removals = _removals(ctx)
+    if len(removals) >= most:
+        raise Busy
+    event_id = ctx.emit(RANGE_REMOVED, b"", head + U32.pack(len(start)) + start + end)
+    _set_removals(ctx, [*removals, _Removal(event_id, start, end)])
+    ctx.arm(0, _REMOVE + event_id)
+
+
+def cleaning(view: View) -> int:
+    """Returns the number of removed ranges whose entries are still there."""
+    return len(_removals(view))
+
+
+def claim(ctx: Context, key: bytes) -> bytes | None:
+    """Like :func:`find`, for a command that changes the entry: moves its row away if it was removed with a
+    range."""
+    row = ctx.table(ENTRIES).get(key)
+    if row is not None:
+        ended = _ended(_removals(ctx), key, row)
+        if ended:
+            _end(ctx, key, row, ended, is_replaced=False)
+            ctx.table(ENTRIES).delete(key)
+            return None
+    return row
+
+
+def _end(ctx: Context, key: bytes, row: bytes, revision: int, *, is_replaced: bool) -> None:
+    """Keeps the row of an entry that ended at ``revision``, if a client can still read that revision.
+    ``is_replaced``: an event names its value as replaced, so the value goes with the history."""
+    lease = lease_of(row)
+    if lease != _NO_LEASE:
+        ctx.table(ATTACHED).delete(lease + key)
+    if revision <= compacted(ctx) or revision_of(row) == revision:
+        if not is_replaced:
+            ctx.release(row[:EVENT_ID_BYTES])
+        return
+    at = _place(key) + row[:8]
+    ctx.table(VERSIONS).put(at, U64.pack(revision) + row)
+    ctx.table(ENDED).put(U64.pack(revision) + at, b"" if is_replaced else b"\x01")
+    if ctx.table(META).get(_KEEP) is not None and ctx.table(META).get(_MARKING) is None:
+        _arm_mark(ctx)
+
+
+# --- Compaction -------------------------------------------------------------------------------------------
+
+
+def compact(ctx: Context, revision: int, *, keeps_events: bool = False) -> None:
+    """Removes what the entries were before ``revision``, in slices, and the events up to that revision.
+    ``keeps_events``: its own events stay, without the values that they replaced."""
+    if revision > compacted(ctx):
+        ctx.table(META).put(_COMPACTED, U64.pack(revision))
+        ctx.forget(revision, keeps_last=keeps_events)
+        ctx.arm(0, _COMPACT)
+
+
+def keep(ctx: Context, keep_ms: int) -> None:
+    """Compacts by itself whatever is older than ``keep_ms``; 0: nothing."""
+    meta = ctx.table(META)
+    if not keep_ms:
+        meta.delete(_KEEP)
+        return
+    meta.put(_KEEP, U64.pack(keep_ms))
+    if meta.get(_MARKING) is None:
+        _arm_mark(ctx)
+
+
+def kept_ms(view: View) -> int:
+    """How long versions are kept; 0: until a compaction is asked for."""
+    return int(U64.unpack(view.view(META).get(_KEEP) or bytes(8))[0])
+
+
+def _arm_mark(ctx: Context) -> None:
+    ctx.table(META).put(_MARKING, b"")
+    ctx.arm(ctx.log_time_ms + max(_MARK_MS_MIN, kept_ms(ctx) // _MARKS_PER_PERIOD), _MARK)
+
+
+def _mark(ctx: Context) -> None:
+    """Notes time and revision, and compacts up to the last mark that is old enough. Goes on as long as there
+    are versions."""
+    ctx.table(META).delete(_MARKING)
+    keep_ms, marks = kept_ms(ctx), ctx.table(MARKS)
+    marks.put(U64.pack(ctx.log_time_ms), U64.pack(ctx.revision))
+    last = ctx.log_time_ms - keep_ms if keep_ms else ctx.log_time_ms
+    for at, revision in list(marks.scan(b"", U64.pack(max(0, last) + 1))):
+        marks.delete(at)
+        if keep_ms:
+            compact(ctx, U64.unpack(revision)[0])
+    if keep_ms and next(ctx.table(ENDED).scan(U64.pack(compacted(ctx) + 1)), None) is not None:
+        _arm_mark(ctx)
+
+
+def timer(ctx: Context, payload: bytes) -> bool:
+    """Handles a timer armed here. Returns False if it is another one."""
+    kind = payload[:1]
+    if kind == _COMPACT:
+        _remove_versions(ctx)
+    elif kind == _REMOVE:
+        _remove_range(ctx, payload[1:])
+    elif kind == _MARK:
+        _mark(ctx)
+    else:
+        return False
+    return True
+
+
+def _remove_versions(ctx: Context) -> None:
+    ended, versions = ctx.table(ENDED), ctx.table(VERSIONS)
+    rows = list(islice(ended.scan(b"", U64.pack(compacted(ctx) + 1)), SLICE_ROWS))
+    for at, is_left in rows:
+        if is_left:
+            version = versions.get(at[8:])
+            if version is None:
+                raise InvariantViolation("a version that ended is not there")
+            ctx.release(version[8 : 8 + EVENT_ID_BYTES])
+        versions.delete(at[8:])
+        ended.delete(at)
+    if len(rows) == SLICE_ROWS:
+        ctx.arm(0, _COMPACT)
+
+
+def _remove_range(ctx: Context, event_id: bytes) -> None:
+    """Moves a slice of the entries that a removal ended."""
+    removals = _removals(ctx)
+    found: list[tuple[bytes, bytes, int]] = []
+    left: list[_Removal] = []
+    for removal in removals:
+        if removal.event_id != event_id:
+            left.append(removal)
+            continue
+        rows = ctx.table(ENTRIES).scan(removal.start, removal.end or None)
+        for passed, (key, row) in enumerate(rows, 1):
+            ended = _ended(removals, key, row)
+            if ended:
+                found.append((key, row, ended))
+            if len(found) == SLICE_ROWS or passed == PASSED_MAX:
+                left.append(removal._replace(start=key + b"\x00"))
+                ctx.arm(0, _REMOVE + event_id)
+                break
+    for key, row, ended in found:
+        _end(ctx, key, row, ended, is_replaced=False)
+        ctx.table(ENTRIES).delete(key)
+    _set_removals(ctx, left)

@@ -1,0 +1,6 @@
+"""One folder for each type of primitive; see ``docs/adding-a-primitive.md``.
+
+- ``machine.py`` and ``machine_*.py`` are replicated: they run in every replica, and must be deterministic
+- ``handle.py`` and ``handle_*.py`` run in the client
+- ``wire.py``, if there is one, has formats that both sides use
+"""

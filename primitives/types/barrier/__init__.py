@@ -1,0 +1,1 @@
+"""The type ``barrier``: ``handle*.py`` run in the client, and ``machine*.py`` in every replica."""

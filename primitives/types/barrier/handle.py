@@ -1,0 +1,160 @@
+"""Barriers, as users call them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, ReadLevel, check_int64
+from quorate.primitives.handles.holding import RELEASED, Held
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.gate import PASSED
+from quorate.primitives.replicated.line import WAITERS_MAX
+from quorate.primitives.types.barrier.machine import PARTIES_DEFAULT, STATE, BarrierMachine, Op, QueryOp
+from quorate.primitives.wire.records import U64, Answer
+from quorate.primitives.wire.together import shown_name
+
+
+class BrokenBarrier(QuorateError):
+    """A party that waited at the barrier was lost, or a client called ``abort`` or ``reset``. Reset the
+    barrier if it is still broken, and wait again."""
+
+    retry = Retry.SAFE
+
+
+class Round(Held):
+    """This client's part in a round, from :meth:`Barrier.enter` until it leaves or loses its lease.
+
+    ``async with round:`` runs a block and then waits until all parties have left. If the block raises an
+    error or is cancelled, the client leaves without waiting. A round can be entered once.
+    """
+
+    WHAT = "the round at"
+
+    __slots__ = ("_waits",)
+
+    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease) -> None:
+        super().__init__(port, ref, token, lease)
+        self._waits = False
+
+    async def leave(self) -> None:
+        """Leaves, and waits until all other parties have left or are lost. Raises SessionLost if the lease is
+        lost. A cancelled call has left."""
+        if self.state == RELEASED:
+            return
+        self._waits = True
+        try:
+            if not await self.release():
+                raise SessionLost(
+                    f"the lease under which {self.WHAT} {shown_name(self._ref.name)} was held is lost"
+                )
+        finally:
+            self._waits = False
+
+    async def _release_after_success(self) -> None:
+        await self.leave()
+
+    async def _send_release(self) -> Answer:
+        if self._waits:  # Without ``carry_on``, a call that is cancelled early would not leave.
+            return await self._port.command(self._ref, Op.LEAVE, [self.token], deferred=True, carry_on=True)
+        return await self._port.command(self._ref, Op.QUIT, [self.token], carry_on=True)
+
+
+class Barrier(Handle):
+    """A place where a number of parties wait for each other. Any call is a party, also several of one client.
+
+    :meth:`wait` returns once ``parties`` calls wait, and the next ones wait for each other again.
+    :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
+    goes on.
+
+    ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
+    give the same number or none.
+
+    If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
+    *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
+    call breaks nothing. Rounds are never broken: a party that is lost has left.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            barrier = client.barrier("documented meeting", parties=1)
+            assert await barrier.wait() == 0
+            async with await barrier.enter() as round:
+                print("all have begun", round.token)
+            print("all have finished")
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = BarrierMachine.TYPE
+    NAME = BarrierMachine.NAME
+    SETTING = "parties"
+    SETTING_DEFAULT = PARTIES_DEFAULT
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, parties: int | None = None,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        if parties is not None and not 1 <= check_int64(parties, "parties") <= WAITERS_MAX:
+            raise ValueError(f"parties is 1 to {WAITERS_MAX}, not {parties}")
+        config = None if parties is None else U64.pack(parties)
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+
+    async def wait(self) -> int:
+        """Waits until all parties wait, and returns the arrival number: 0 for the first one, ``parties - 1``
+        for the last. Use it to let one of them do what has to be done once.
+
+        Raises BrokenBarrier, SessionLost if the lease is lost while waiting, and Overloaded if too many calls
+        wait. A cancelled call no longer counts as a party, which may take up to a second.
+        """
+        answer = await self._port.command(self._ref, Op.WAIT, [], deferred=True)
+        if answer.code != Code.OK:
+            raise BrokenBarrier(f"the barrier {self.name!r} is broken, or was reset")
+        return int(PASSED.unpack(answer.result)[1])
+
+    async def enter(self) -> Round:
+        """Waits until all parties have entered, and returns this client's part in the round.
+
+        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, but BrokenBarrier. A
+        cancelled call leaves no party behind, which may take up to a second.
+        """
+        answer = await self._port.command(self._ref, Op.ENTER, [], deferred=True)
+        lease = self._port.lease(self._ref)
+        return Round(self._port, self._ref, PASSED.unpack(answer.result)[0], lease)
+
+    async def abort(self) -> None:
+        """Breaks the barrier: all calls of :meth:`wait` raise BrokenBarrier until :meth:`reset`."""
+        await self._port.command(self._ref, Op.ABORT, [])
+
+    async def reset(self) -> None:
+        """Repairs the barrier. Calls that wait raise BrokenBarrier."""
+        await self._port.command(self._ref, Op.RESET, [])
+
+    async def parties(self, *, read: ReadLevel | None = None) -> int | None:
+        """Returns how many parties the barrier needs, or None if it does not exist."""
+        state = await self._state(read)
+        return None if state is None else int(state[0])
+
+    async def waiting(self, *, read: ReadLevel | None = None) -> int:
+        """Returns how many calls of :meth:`wait` wait."""
+        state = await self._state(read)
+        return 0 if state is None else int(state[1])
+
+    async def broken(self, *, read: ReadLevel | None = None) -> bool:
+        """Returns whether the barrier is broken."""
+        state = await self._state(read)
+        return state is not None and bool(state[2])
+
+    async def _state(self, read: ReadLevel | None) -> tuple[Any, ...] | None:
+        answer = await self._port.query(self._ref, QueryOp.STATE, [], read=read or self._read)
+        return None if answer is None else STATE.unpack(answer.result)
+
+
+publish(Barrier, BrokenBarrier, Round)

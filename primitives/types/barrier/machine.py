@@ -1,0 +1,257 @@
+"""The replicated half of barriers.
+
+WAIT defers its reply until enough parties wait, and answers them all (see ``gate``). If the session of one of
+them ends before, the barrier is broken until it is reset.
+
+ENTER and LEAVE are for rounds. Each party of a round has a row from its ENTER to its LEAVE, and a hold of its
+session. A round begins when enough parties have entered, and ends when all have left. A party whose session
+ends has left. Parties that enter while a round runs gather for the next one, which begins when that one has
+ended. So there are two gates to enter, which rounds use in turns.
+"""
+
+from __future__ import annotations
+
+import struct
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, bad_op, within
+from quorate.primitives.replicated.gate import GATE_TABLES, PASSED, Gate
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.operations import TOKEN, Operation, Operations, Space
+from quorate.primitives.wire.records import U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    WAIT: Final = 1
+    """``[]``: the reply is deferred until enough parties wait; see ``gate.PASSED``. CONDITION: the barrier is
+    broken."""
+    ABORT: Final = 2
+    """``[]``: breaks the barrier."""
+    RESET: Final = 3
+    """``[]``: repairs the barrier. Those that wait are answered CONDITION."""
+    ENTER: Final = 4
+    """``[]``: the reply is deferred until enough parties have entered. The first part of ``gate.PASSED`` is
+    the token."""
+    LEAVE: Final = 5
+    """``[token]``: the reply is deferred until all parties of the round have left. CONDITION: that party, of
+    this session, has left."""
+    QUIT: Final = 6
+    """``[token]``: the same, but answered at once."""
+
+
+class QueryOp:
+    """Queries."""
+
+    STATE: Final = 1
+    """``[]``: see ``STATE``."""
+
+
+STATE: Final = struct.Struct(">QQ?Q")
+"""The numbers of parties that the barrier needs and that wait, whether it is broken, and the number of
+parties in the current round."""
+PARTIES_DEFAULT: Final = 2
+SLICE_PARTIES: Final = 100
+"""Parties of an ended session that one command removes."""
+
+_STATES: Final = 0
+_PARTIES: Final = 1
+"""Session and token → number of the round, 8 bytes each."""
+_WAIT: Final = Gate(2, b"\x00")
+_LEAVE: Final = Gate(2 + GATE_TABLES, b"\x01")
+_ENTER: Final = (Gate(2 + 2 * GATE_TABLES, b"\x02"), Gate(2 + 3 * GATE_TABLES, b"\x03"))
+"""For rounds with an even and with an odd number."""
+_GATES: Final = (_WAIT, _LEAVE, *_ENTER)
+"""By the first byte of their timers."""
+
+_ROW: Final = struct.Struct(">??QQQ")
+_BAD_OP: Final = bad_op("barrier")
+
+
+class _State(NamedTuple):
+    """The one row of ``_STATES``."""
+
+    broken: bool = False
+    running: bool = False
+    """Whether the current round has begun."""
+    round: int = 0
+    """The number of the current round."""
+    present: int = 0
+    """Parties of the current round that have not left."""
+    coming: int = 0
+    """Parties of the next round."""
+
+
+def _state(view: View) -> _State:
+    row = view.view(_STATES).get(b"")
+    return _State() if row is None else _State(*_ROW.unpack(row))
+
+
+def _save(ctx: Context, state: _State) -> None:
+    if state.broken or state.present or state.coming:
+        ctx.table(_STATES).put(b"", _ROW.pack(*state))
+    else:
+        ctx.table(_STATES).delete(b"")
+
+
+def _needed(view: View) -> int:
+    """The number of parties that the barrier needs."""
+    return int(U64.unpack(view.config)[0]) if len(view.config) == U64.size else PARTIES_DEFAULT
+
+
+def _wait(ctx: Context) -> Result:
+    if _state(ctx).broken:
+        return CONDITION
+    number = _WAIT.waiting(ctx)
+    if number + 1 < _needed(ctx):
+        return _WAIT.wait(ctx)
+    _WAIT.open(ctx)
+    return Code.OK, PASSED.pack(ctx.revision, number)
+
+
+def _break(ctx: Context, *, broken: bool) -> Result:
+    """Sets whether the barrier is broken, and sends those away that wait."""
+    _save(ctx, _state(ctx)._replace(broken=broken))
+    _WAIT.open(ctx, Code.CONDITION)
+    return OK
+
+
+def _enter(ctx: Context) -> Result:
+    state = _state(ctx)
+    number = state.round + 1 if state.running else state.round
+    present = state.coming if state.running else state.present
+    gate = _ENTER[number % 2]
+    if not state.running and present + 1 >= _needed(ctx):
+        gate.open(ctx)
+        _save(ctx, state._replace(running=True, present=present + 1))
+        answer: Result = (Code.OK, PASSED.pack(ctx.revision, present))
+    else:
+        answer = gate.wait(ctx)
+        if answer[0] != Code.PENDING:
+            return answer
+        if state.running:
+            _save(ctx, state._replace(coming=present + 1))
+        else:
+            _save(ctx, state._replace(present=present + 1))
+    ctx.hold()
+    ctx.table(_PARTIES).put(U64.pack(ctx.session) + U64.pack(ctx.revision), U64.pack(number))
+    return answer
+
+
+def _part(ctx: Context, party: bytes) -> bool:
+    """Removes a party, whose key that is. Returns False if there is none. Ends the round if it was the
+    last."""
+    row = ctx.table(_PARTIES).get(party)
+    if row is None:
+        return False
+    ctx.table(_PARTIES).delete(party)
+    (session,) = U64.unpack_from(party)
+    if ctx.alive(session):
+        ctx.unhold(session)
+    state = _state(ctx)
+    if U64.unpack(row)[0] != state.round:
+        _save(ctx, state._replace(coming=state.coming - 1))
+        return True
+    if state.present < 1:
+        raise InvariantViolation("a barrier counts fewer parties than it has")
+    state = state._replace(present=state.present - 1)
+    if state.running and not state.present:
+        _LEAVE.open(ctx)
+        running = state.coming >= _needed(ctx)
+        state = state._replace(running=running, round=state.round + 1, present=state.coming, coming=0)
+        if running:
+            _ENTER[state.round % 2].open(ctx)
+    _save(ctx, state)
+    return True
+
+
+def _leave(ctx: Context, token: int, *, wait: bool) -> Result:
+    party = U64.pack(ctx.session) + U64.pack(token)
+    row = ctx.table(_PARTIES).get(party)
+    state = _state(ctx)
+    if row is None or not state.running or U64.unpack(row)[0] != state.round:
+        return CONDITION
+    answer = _LEAVE.wait(ctx) if wait and state.present > 1 else OK
+    if answer[0] in (Code.OK, Code.PENDING):
+        _part(ctx, party)
+    return answer
+
+
+class BarrierMachine(Machine):
+    """The replicated half of :class:`Barrier`."""
+
+    TYPE = 32
+    NAME = "barrier"
+    OPERATIONS = Operations(
+        {
+            Op.WAIT: Operation("WAIT", deferred=True, space=Space.NEEDED),
+            Op.ABORT: Operation("ABORT", space=Space.FREES),
+            Op.RESET: Operation("RESET", space=Space.NEEDED),
+            Op.ENTER: Operation("ENTER", deferred=True, space=Space.NEEDED),
+            Op.LEAVE: Operation("LEAVE", TOKEN, deferred=True, by_holder=True, space=Space.FREES),
+            Op.QUIT: Operation("QUIT", TOKEN, space=Space.FREES),
+        },
+        {QueryOp.STATE: Operation("STATE")},
+        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if op == Op.LEAVE or op == Op.QUIT:
+            if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
+                return BAD_ARGS
+            return _leave(ctx, args[0], wait=op == Op.LEAVE)
+        if not Op.WAIT <= op <= Op.QUIT:
+            return _BAD_OP
+        if args or body:
+            return BAD_ARGS
+        if op == Op.WAIT:
+            return _wait(ctx)
+        if op == Op.ENTER:
+            return _enter(ctx)
+        return _break(ctx, broken=op == Op.ABORT)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers STATE."""
+        if op != QueryOp.STATE or args or body:
+            return _BAD_OP
+        state = _state(view)
+        present = state.present if state.running else 0
+        return Code.OK, STATE.pack(_needed(view), _WAIT.waiting(view), state.broken, present)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to answer those that waited."""
+        _GATES[payload[0]].timer(ctx, payload)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Removes a slice of the session's parties or waiters. Breaks the barrier if one of them waited for
+        it."""
+        held = ctx.table(_PARTIES).scan(U64.pack(session), U64.pack(session + 1))
+        parties = [party for party, _ in islice(held, SLICE_PARTIES)]
+        for party in parties:
+            _part(ctx, party)
+        if parties:
+            return False
+        for gate in _GATES:
+            tickets, done = gate.drop(ctx, session)
+            if tickets and gate is _WAIT:
+                _break(ctx, broken=True)
+                return False  # Those that this answers use up the command's rows.
+            if not done:
+                return False
+        return True
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a waiter, or the party that was granted its entry."""
+        if granted is None:
+            if not _WAIT.withdraw(ctx, waiter) and not _LEAVE.withdraw(ctx, waiter):
+                ticket = _ENTER[0].withdraw(ctx, waiter) or _ENTER[1].withdraw(ctx, waiter)
+                _part(ctx, waiter[: U64.size] + U64.pack(ticket))
+        elif len(granted) == PASSED.size:
+            _part(ctx, waiter[: U64.size] + granted[: U64.size])
+        return OK

@@ -1,0 +1,87 @@
+"""The replicated half of counters: one row, the number as 8 bytes.
+
+A counter emits no events. So its changes meet in one row before that is written.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN
+from quorate.primitives.wire.operations import INTEGER, Number, Operation, Operations, Space
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    SET: Final = 1
+    """``[n]``."""
+    ADD: Final = 2
+    """``[n]``; answers the new number."""
+    COMPARE_AND_SET: Final = 3
+    """``[old, new]``; CONDITION if the number is not ``old``."""
+
+
+class QueryOp:
+    """Queries."""
+
+    GET: Final = 1
+    """``[]``; answers the number."""
+
+
+NUMBER: Final = struct.Struct(">q")
+"""The row, and what is answered."""
+_ZERO: Final = NUMBER.pack(0)
+_ARITY: Final = {Op.SET: 1, Op.ADD: 1, Op.COMPARE_AND_SET: 2}
+_CONDITION: Final[Result] = (Code.CONDITION, b"")
+_BAD: Final[Result] = (Code.BAD_REQUEST, b"not an operation of a counter")
+_BAD_NUMBERS: Final[Result] = (Code.BAD_REQUEST, b"a counter's arguments are 64-bit integers")
+_OVERFLOW: Final[Result] = (Code.OVERFLOW, b"the counter would leave the range of 64 bits")
+
+
+class CounterMachine(Machine):
+    """The replicated half of :class:`Counter`."""
+
+    TYPE = 17
+    NAME = "counter"
+    OPERATIONS = Operations(
+        {
+            Op.SET: Operation("SET", INTEGER, space=Space.TAKES),
+            Op.ADD: Operation("ADD", INTEGER, space=Space.TAKES),
+            Op.COMPARE_AND_SET: Operation(
+                "COMPARE_AND_SET", Number("old", INT_MIN, INT_MAX), Number("new", INT_MIN, INT_MAX),
+                space=Space.TAKES,
+            ),
+        },
+        {QueryOp.GET: Operation("GET")},
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes SET, ADD or COMPARE_AND_SET."""
+        if body or len(args) != _ARITY.get(op):
+            return _BAD
+        for number in args:
+            if type(number) is not int or not INT_MIN <= number <= INT_MAX:
+                return _BAD_NUMBERS
+        row = ctx.table(0)
+        if op == Op.ADD:
+            new: int = NUMBER.unpack(row.get(b"") or _ZERO)[0] + args[0]
+            if not INT_MIN <= new <= INT_MAX:
+                return _OVERFLOW
+            data = NUMBER.pack(new)
+            row.put(b"", data)
+            return Code.OK, data
+        if op == Op.COMPARE_AND_SET and NUMBER.pack(args[0]) != (row.get(b"") or _ZERO):
+            return _CONDITION
+        row.put(b"", NUMBER.pack(args[-1]))
+        return OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers GET."""
+        if op != QueryOp.GET or args or body:
+            return _BAD
+        return Code.OK, view.view(0).get(b"") or _ZERO

@@ -1,0 +1,263 @@
+"""Counter maps, as users call them."""
+
+from __future__ import annotations
+
+from collections import Counter as Tally
+from collections.abc import AsyncIterator, Iterable, Mapping
+from functools import partial
+from typing import Any
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.gathering import check_whole
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    ClientPort,
+    ReadLevel,
+    check_int64,
+    check_partitions,
+    together,
+)
+from quorate.primitives.handles.many import Merge, Walk, everywhere, fetch_many, head, several
+from quorate.primitives.handles.watch import EventShape
+from quorate.primitives.handles.watching import KeyedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.types.counter_map.machine import MANY_MAX, NUMBER, CounterMapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import Key, encode_key, read_key, read_value
+from quorate.primitives.wire.limits import INT_MIN
+from quorate.primitives.wire.records import U32, U64
+
+
+def _row(key: bytes, row: bytes) -> tuple[Any, int]:
+    return read_value(row[HEADER.size :]), int(HEADER.unpack_from(row)[0])
+
+
+def _ranked(rank: bytes, _: bytes) -> tuple[Key, int]:
+    return read_key(rank[U64.size :]), int(U64.unpack_from(rank)[0]) + INT_MIN
+
+
+class CounterMap(KeyedHandle):
+    """A signed 64-bit integer for each key, shared by all clients. It also serves as a multiset.
+
+    Keys are str, bytes or int, like those of a map. A key without an entry counts as 0. Numbers may be
+    negative, and a number that becomes 0 stays until :meth:`remove` or :meth:`remove_zeros`.
+
+    As a multiset, a key is an element and its number says how often it is there. :meth:`add_many` adds
+    elements, :meth:`discard` takes some away but never more than there are, :meth:`total` counts all of them,
+    and :meth:`most_common` lists the most frequent ones.
+
+    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. Each key lives in one of them, by its hash. Calls about one key are linearizable. A call about
+    several keys is atomic within a partition at most.
+
+    Watches report ``put`` with the new number, ``removed`` and ``cleared``.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. Numbers must be ints of 64 bits;
+    anything else raises TypeError. ``read`` sets how fresh an answer must be; the default is the handle's
+    level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            views = client.counter_map("documented views")
+            await views.clear()
+            assert await views.increment("home") == 1
+            assert await views.add("about", 5) == 5
+            await views.add_many(["home", "home", "help"])
+            assert await views.get("home") == 3
+            assert [page async for page in views.most_common(2)] == [("about", 5), ("home", 3)]
+            assert await views.discard("about", 9) == 5
+            assert await views.total() == 4
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = CounterMapMachine.TYPE
+    NAME = CounterMapMachine.NAME
+    EVENTS = EventShape(value=read_value, key=read_key, page=QueryOp.PAGE, row=_row)
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
+        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        wanted = check_partitions(partitions, pinned)
+        config = None if wanted is None else b""
+        super().__init__(port, namespace, name, partitions=wanted, config=config, read=read)
+
+    async def get(self, key: Key, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of ``key``; 0 if it has no entry."""
+        return await self._look(key, read) or 0
+
+    async def contains(self, key: Key, *, read: ReadLevel | None = None) -> bool:
+        """Returns whether ``key`` has an entry, whose number may be 0."""
+        return await self._look(key, read) is not None
+
+    async def _look(self, key: Key, read: ReadLevel | None) -> int | None:
+        data = encode_key(key)
+        answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
+        return None if answer is None or answer.code != Code.OK else int(NUMBER.unpack(answer.result)[0])
+
+    async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, int]:
+        """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
+        partition is read at one moment."""
+        names = list(dict.fromkeys(several(keys, "get_many", "keys")))
+        encoded = [encode_key(name) for name in names]
+        numbers = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
+        return {
+            name: int(NUMBER.unpack(number)[0])
+            for name, number in zip(names, numbers, strict=True) if number is not None
+        }
+
+    async def set(self, key: Key, n: int) -> int:
+        """Sets the number of ``key`` and returns the revision of the change."""
+        data = encode_key(key)
+        args = [data, check_int64(n, "n")]
+        return (await self._port.command(self._ref, Op.SET, args, key=data)).revision
+
+    async def add(self, key: Key, n: int) -> int:
+        """Adds ``n``, which may be negative, to the number of ``key`` and returns the sum. Raises
+        OverflowRefused if it would not fit into 64 bits; the number is then unchanged."""
+        data = encode_key(key)
+        answer = await self._port.command(self._ref, Op.ADD, [data, check_int64(n, "n")], key=data)
+        return int(NUMBER.unpack(answer.result)[0])
+
+    async def increment(self, key: Key) -> int:
+        """Adds 1; see :meth:`add`."""
+        return await self.add(key, 1)
+
+    async def decrement(self, key: Key) -> int:
+        """Subtracts 1; see :meth:`add`. The number may become negative, unlike with :meth:`discard`."""
+        return await self.add(key, -1)
+
+    async def get_and_add(self, key: Key, n: int) -> int:
+        """Adds ``n`` and returns the number before; see :meth:`add`."""
+        return await self.add(key, n) - n
+
+    async def compare_and_set(self, key: Key, old: int, new: int) -> bool:
+        """Sets the number of ``key`` to ``new`` if it is ``old``. Returns whether it did. A missing entry
+        counts as 0."""
+        data = encode_key(key)
+        args = [data, check_int64(old, "old"), check_int64(new, "new")]
+        return (await self._port.command(self._ref, Op.COMPARE_AND_SET, args, key=data)).code == Code.OK
+
+    async def add_many(self, counts: Mapping[Key, int] | Iterable[Key]) -> None:
+        """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
+        ``collections.Counter.update``.
+
+        A command changes up to 150 keys of one partition, all of them or none. Raises OverflowRefused like
+        :meth:`add`. If the call fails, some commands may have taken effect."""
+        if not isinstance(counts, Mapping):
+            counts = Tally(counts)
+        encoded = [encode_key(key) for key in counts]
+        numbers = [check_int64(n, f"the number of {key!r}") for key, n in counts.items()]
+
+        async def send(partition: int, positions: list[int]) -> None:
+            start = 0
+            while start < len(positions):
+                page = positions[start : start + MANY_MAX]
+                page = page[: head(encoded[at] for at in page)]
+                check_whole(self._port, len(page), len(positions))
+                args = [part for at in page for part in (encoded[at], numbers[at])]
+                await self._port.command(self._ref, Op.ADD_MANY, args, partition=partition)
+                start += len(page)
+
+        spread = await self._port.spread(self._ref, encoded, create=True) if encoded else None
+        await together([partial(send, *part) for part in spread or ()])
+
+    async def discard(self, key: Key, n: int = 1) -> int:
+        """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the
+        entry when its number becomes 0. Returns how much it subtracted: 0 if the number was not above 0."""
+        if check_int64(n, "n") < 1:
+            raise ValueError(f"n is from 1, not {n}")
+        data = encode_key(key)
+        answer = await self._port.command(self._ref, Op.DISCARD, [data, n], key=data)
+        return int(NUMBER.unpack(answer.result)[0])
+
+    async def remove(self, key: Key) -> int | None:
+        """Removes the entry and returns its number, or None if there was no entry."""
+        data = encode_key(key)
+        answer = await self._port.command(self._ref, Op.REMOVE, [data], key=data)
+        return int(NUMBER.unpack(answer.result)[0]) if answer.code == Code.OK else None
+
+    async def remove_zeros(self) -> int:
+        """Removes all entries whose number is 0 and returns how many. The time it takes depends on their
+        number only. A command removes up to 150 entries of one partition."""
+
+        async def sweep(partition: int) -> int:
+            removed = 0
+            while True:
+                answer = await self._port.command(self._ref, Op.REMOVE_ZEROS, [], partition=partition)
+                count = int(U32.unpack(answer.result)[0])
+                removed += count
+                if count < MANY_MAX:
+                    return removed
+
+        return sum(await everywhere(self._port, self._ref, sweep))
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of entries. Each partition is counted at its own moment."""
+        return await self._sum(QueryOp.SIZE, read)
+
+    async def total(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
+        moment."""
+        return await self._sum(QueryOp.TOTAL, read)
+
+    async def _sum(self, op: int, read: ReadLevel | None) -> int:
+        level = read or self._read
+        answers = await everywhere(
+            self._port, self._ref, lambda p: self._port.query(self._ref, op, [], partition=p, read=level)
+        )
+        found = [answer.result for answer in answers if answer is not None]
+        return sum([int.from_bytes(result, "big", signed=True) for result in found])
+
+    async def clear(self) -> None:
+        """Removes all entries. Each partition is cleared at its own moment."""
+        await everywhere(
+            self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
+        )
+
+    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, int]]:
+        """Iterates over keys and numbers with ``async for``, in no particular order. Each page of up to 1,000
+        entries of one partition is read at one moment. An entry that exists throughout comes exactly once;
+        one that is added or removed meanwhile may be missing."""
+        return Walk(
+            self._port, self._ref, QueryOp.PAGE, lambda key, row: (read_key(key), _row(key, row)[0]),
+            values=True, read=read or self._read,
+        )
+
+    def most_common(
+        self, limit: int | None = None, *, read: ReadLevel | None = None
+    ) -> AsyncIterator[tuple[Key, int]]:
+        """Iterates over keys and numbers with ``async for``, the highest number first, and ends after
+        ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
+
+        Each page is read at one moment. An entry whose number changes meanwhile may come twice or not at
+        all."""
+        return self._ranks(limit, read, descending=True)
+
+    def least_common(
+        self, limit: int | None = None, *, read: ReadLevel | None = None
+    ) -> AsyncIterator[tuple[Key, int]]:
+        """Like :meth:`most_common`, with the lowest number first."""
+        return self._ranks(limit, read, descending=False)
+
+    def _ranks(
+        self, limit: int | None, read: ReadLevel | None, *, descending: bool
+    ) -> Merge[tuple[Key, int]]:
+        if limit is not None and check_int64(limit, "limit") < 0:
+            raise ValueError(f"limit is not negative, as {limit} is")
+        return Merge(
+            self._port, self._ref, QueryOp.RANKS, _ranked, descending=descending, read=read or self._read,
+            most=limit,
+        )
+
+
+publish(CounterMap)

@@ -1,0 +1,365 @@
+"""The replicated half of counter maps: entries whose values are integers (see ``entries``), also by number.
+
+Table ``RANKS`` has a row for each entry, whose key is the incarnation, the number and the entry's key. So a
+listing by number reads only the rows that it returns. Clearing hides both rows of an entry at once, and each
+slice removes as many of one table as of the other.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import entries
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    is_key,
+    within,
+)
+from quorate.primitives.replicated.entries import ENTRIES, meta_of, place, value_of
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.integers import decode_integer, encode_integer
+from quorate.primitives.wire.limits import (
+    ENCODED_KEY_BYTES_MAX,
+    INT_MAX,
+    INT_MIN,
+    PAGE_BYTES_MAX,
+    PAGE_ROWS_MAX,
+)
+from quorate.primitives.wire.operations import (
+    CLEAR,
+    INTEGER,
+    KEY,
+    PAGE_BY_KEY,
+    SIZE,
+    WANTED_KEY,
+    Boolean,
+    Bytes,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page, encode_series
+from quorate.primitives.wire.records import U32, U64
+
+MANY_MAX: Final = 150
+"""Keys of one command. Each touches up to six rows."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs. A missing entry counts as 0. Numbers have 8 bytes."""
+
+    SET: Final = 1
+    """``[key, n]``."""
+    ADD: Final = 2
+    """``[key, n]``; answers the new number."""
+    COMPARE_AND_SET: Final = 3
+    """``[key, old, new]``; CONDITION if the number is not ``old``."""
+    REMOVE: Final = 4
+    """``[key]``; answers the number, or CONDITION if there is no entry."""
+    DISCARD: Final = 5
+    """``[key, n]``: subtracts up to ``n`` from a number above 0, and removes the entry at 0. Answers how much
+    it subtracted."""
+    ADD_MANY: Final = 6
+    """``[key, n, key, n, ...]``: all of them, or none if a number would leave the range of 64 bits."""
+    REMOVE_ZEROS: Final = 7
+    """``[]``: removes up to ``MANY_MAX`` entries whose number is 0. Answers how many, 4 bytes."""
+    CLEAR: Final = 8
+    """``[]``."""
+
+
+class QueryOp:
+    """Queries."""
+
+    GET: Final = 1
+    """``[key]``; answers the number, or CONDITION if there is no entry."""
+    GET_MANY: Final = 2
+    """``[key, ...]``; a series of the numbers of the first keys; see ``pages``."""
+    SIZE: Final = 3
+    """``[]``; the number of entries, 8 bytes."""
+    TOTAL: Final = 4
+    """``[]``; the sum of all numbers, 16 bytes."""
+    PAGE: Final = 5
+    """``[after, rows, values]``: a page of the entries after the key ``after`` (empty: all), like a map's."""
+    RANKS: Final = 6
+    """``[after, rows, descending]``: a page of the entries by number, then by key. A row's key is its rank:
+    the number plus 2⁶³, 8 bytes, and the key. ``after`` is such a rank (empty: all)."""
+
+
+RANKS: Final = entries.TABLES
+"""Incarnation, 8 bytes, and rank → nothing."""
+_TOTAL: Final = entries.TABLES + 1
+"""One row: the sum of all numbers, ``_TOTAL_BYTES``. No row: 0."""
+_TOTAL_BYTES: Final = 16
+
+NUMBER: Final = struct.Struct(">q")
+_ZERO_RANK: Final = U64.pack(-INT_MIN)
+_BEHIND_ZERO: Final = U64.pack(1 - INT_MIN)
+_BAD_OP: Final = bad_op("counter map")
+_OVERFLOW: Final[Result] = (Code.OVERFLOW, b"the number would leave the range of 64 bits")
+
+
+class _Found(NamedTuple):
+    """An entry, which may not exist, as a command finds it."""
+
+    meta: bytes
+    at: bytes
+    row: bytes | None
+    number: int
+
+
+def _number(view: View, row: bytes) -> int:
+    number = decode_integer(value_of(view, row))
+    if number is None:
+        raise InvariantViolation("an entry of a counter map is no integer")
+    return number
+
+
+def _find(view: View, key: bytes) -> _Found:
+    meta = meta_of(view)
+    at = place(meta, key)
+    row = view.view(ENTRIES).get(at)
+    return _Found(meta, at, row, 0 if row is None else _number(view, row))
+
+
+def _rank(at: bytes, number: int) -> bytes:
+    return at[:8] + U64.pack(number - INT_MIN) + at[8:]
+
+
+def _add_to_total(ctx: Context, change: int) -> None:
+    table = ctx.table(_TOTAL)
+    total = change + int.from_bytes(table.get(b"") or b"", "big", signed=True)
+    table.put(b"", total.to_bytes(_TOTAL_BYTES, "big", signed=True))
+
+
+def _write(ctx: Context, found: _Found, number: int) -> None:
+    if found.row is None or number != found.number:
+        ranks = ctx.table(RANKS)
+        if found.row is not None:
+            ranks.delete(_rank(found.at, found.number))
+        ranks.put(_rank(found.at, number), b"")
+        _add_to_total(ctx, number - found.number)
+    entries.write(ctx, found.at, found.meta, found.row, encode_integer(number), 0)
+
+
+def _delete(ctx: Context, found: _Found, row: bytes) -> None:
+    ctx.table(RANKS).delete(_rank(found.at, found.number))
+    _add_to_total(ctx, -found.number)
+    entries.delete(ctx, found.at, found.meta, row)
+
+
+def _set(ctx: Context, args: list[Any]) -> Result:
+    _write(ctx, _find(ctx, args[0]), args[1])
+    return OK
+
+
+def _add(ctx: Context, args: list[Any]) -> Result:
+    found = _find(ctx, args[0])
+    number: int = found.number + args[1]
+    if not INT_MIN <= number <= INT_MAX:
+        return _OVERFLOW
+    _write(ctx, found, number)
+    return Code.OK, NUMBER.pack(number)
+
+
+def _compare_and_set(ctx: Context, args: list[Any]) -> Result:
+    found = _find(ctx, args[0])
+    if found.number != args[1]:
+        return CONDITION
+    _write(ctx, found, args[2])
+    return OK
+
+
+def _remove(ctx: Context, args: list[Any]) -> Result:
+    found = _find(ctx, args[0])
+    if found.row is None:
+        return CONDITION
+    _delete(ctx, found, found.row)
+    return Code.OK, NUMBER.pack(found.number)
+
+
+def _discard(ctx: Context, args: list[Any]) -> Result:
+    found = _find(ctx, args[0])
+    taken: int = max(min(found.number, args[1]), 0)
+    if taken and found.row is not None:
+        if taken == found.number:
+            _delete(ctx, found, found.row)
+        else:
+            _write(ctx, found, found.number - taken)
+    return Code.OK, NUMBER.pack(taken)
+
+
+def _add_many(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) % 2:
+        return BAD_ARGS
+    if len(args) > 2 * MANY_MAX:
+        return TOO_LARGE
+    sums: dict[bytes, int] = {}
+    for key, n in zip(args[::2], args[1::2], strict=True):
+        if not is_key(key):
+            return BAD_KEY
+        if not within(n, INT_MIN, INT_MAX):
+            return BAD_ARGS
+        sums[key] = sums.get(key, 0) + n
+    for key, n in sums.items():
+        if not INT_MIN <= _find(ctx, key).number + n <= INT_MAX:
+            return _OVERFLOW
+    for key, n in sums.items():
+        found = _find(ctx, key)
+        _write(ctx, found, found.number + n)
+    return OK
+
+
+def _remove_zeros(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    incarnation = meta_of(ctx)[:8]
+    zeros = ctx.table(RANKS).scan(incarnation + _ZERO_RANK, incarnation + _BEHIND_ZERO)
+    keys = [rank[16:] for rank, _ in islice(zeros, MANY_MAX)]
+    for key in keys:
+        found = _find(ctx, key)
+        if found.row is None or found.number:
+            raise InvariantViolation("an entry of a counter map has another number than its rank")
+        _delete(ctx, found, found.row)
+    return Code.OK, U32.pack(len(keys))
+
+
+def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    entries.clear(ctx)
+    ctx.table(_TOTAL).delete(b"")
+    return OK
+
+
+_OF_KEYS: Final[dict[int, tuple[Callable[[Context, list[Any]], Result], int]]] = {
+    Op.SET: (_set, 2),
+    Op.ADD: (_add, 2),
+    Op.COMPARE_AND_SET: (_compare_and_set, 3),
+    Op.REMOVE: (_remove, 1),
+    Op.DISCARD: (_discard, 2),
+}
+"""Commands on one key, and how many arguments they have: the key and numbers."""
+_OTHERS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.ADD_MANY: _add_many,
+    Op.REMOVE_ZEROS: _remove_zeros,
+    Op.CLEAR: _clear,
+}
+
+
+class CounterMapMachine(Machine):
+    """The replicated half of :class:`CounterMap`."""
+
+    TYPE = 26
+    NAME = "counter_map"
+    OPERATIONS = Operations(
+        {
+            Op.SET: Operation("SET", KEY, INTEGER, space=Space.TAKES),
+            Op.ADD: Operation("ADD", KEY, INTEGER, space=Space.TAKES),
+            Op.COMPARE_AND_SET: Operation(
+                "COMPARE_AND_SET", KEY, Number("old", INT_MIN, INT_MAX), Number("new", INT_MIN, INT_MAX),
+                space=Space.TAKES,
+            ),
+            Op.REMOVE: Operation("REMOVE", WANTED_KEY, space=Space.FREES),
+            Op.DISCARD: Operation("DISCARD", WANTED_KEY, Number("n", 1), space=Space.FREES),
+            Op.ADD_MANY: Operation("ADD_MANY", each=(KEY, INTEGER), most=MANY_MAX, space=Space.TAKES),
+            Op.REMOVE_ZEROS: Operation("REMOVE_ZEROS", space=Space.FREES),
+            Op.CLEAR: CLEAR,
+        },
+        {
+            QueryOp.GET: Operation("GET", WANTED_KEY),
+            QueryOp.GET_MANY: Operation("GET_MANY", each=(WANTED_KEY,), least=1, most=PAGE_ROWS_MAX),
+            QueryOp.SIZE: SIZE,
+            QueryOp.TOTAL: Operation("TOTAL"),
+            QueryOp.PAGE: PAGE_BY_KEY,
+            QueryOp.RANKS: Operation(
+                "RANKS", Bytes("after", 0, U64.size + ENCODED_KEY_BYTES_MAX),
+                Number("rows", 1, PAGE_ROWS_MAX), Boolean("descending"),
+            ),
+        },
+        partitioned=True,
+        level=LEVEL_OF_MORE_TYPES,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command = _OF_KEYS.get(op)
+        if command is None:
+            other = _OTHERS.get(op)
+            return _BAD_OP if other is None else other(ctx, args, body)
+        execute, count = command
+        least = 1 if op == Op.DISCARD else INT_MIN
+        if body or len(args) != count or not all(within(number, least, INT_MAX) for number in args[1:]):
+            return BAD_ARGS
+        return execute(ctx, args) if is_key(args[0]) else BAD_KEY
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """REMOVE_ZEROS may leave a rest."""
+        return Code.TOO_LARGE if op == Op.REMOVE_ZEROS and result == U32.pack(MANY_MAX) else Code.OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if body:
+            return BAD_ARGS
+        if op == QueryOp.GET:
+            if len(args) != 1 or not is_key(args[0]):
+                return BAD_KEY
+            found = _find(view, args[0])
+            return CONDITION if found.row is None else (Code.OK, NUMBER.pack(found.number))
+        if op == QueryOp.GET_MANY:
+            if not 0 < len(args) <= PAGE_ROWS_MAX or not all(map(is_key, args)):
+                return BAD_KEY
+            every = (_find(view, key) for key in args)
+            numbers = (None if found.row is None else NUMBER.pack(found.number) for found in every)
+            return Code.OK, encode_series(numbers, PAGE_BYTES_MAX)
+        if op == QueryOp.PAGE or op == QueryOp.RANKS:
+            return self._page(view, op, args)
+        if args:
+            return BAD_ARGS
+        if op == QueryOp.SIZE:
+            return Code.OK, U64.pack(entries.size(view, meta_of(view)))
+        if op == QueryOp.TOTAL:
+            return Code.OK, view.view(_TOTAL).get(b"") or bytes(_TOTAL_BYTES)
+        return _BAD_OP
+
+    def _page(self, view: View, op: int, args: list[Any]) -> Result:
+        if not asks_page(args) or type(args[0]) is not bytes:
+            return BAD_ARGS
+        after, rows_max, option = args
+        incarnation = meta_of(view)[:8]
+        if op == QueryOp.RANKS:
+            ranks = self._ranks(view, incarnation, after, descending=option)
+            return Code.OK, encode_page(ranks, rows_max, PAGE_BYTES_MAX)
+        if after and not is_key(after):
+            return BAD_KEY
+        found = entries.behind(view, incarnation, after, values=option)
+        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+    def _ranks(
+        self, view: View, incarnation: bytes, after: bytes, *, descending: bool
+    ) -> Iterator[tuple[bytes, bytes]]:
+        start, end = incarnation, U64.pack(U64.unpack(incarnation)[0] + 1)
+        if after and descending:
+            end = incarnation + after
+        elif after:
+            start = incarnation + after + b"\x00"
+        for rank, nothing in view.view(RANKS).scan(start, end, reverse=descending):
+            yield rank[8:], nothing
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Removes a slice of cleared entries."""
+        ranks = ctx.table(RANKS)
+        for rank, _ in list(islice(ranks.scan(b"", meta_of(ctx)[:8]), entries.SLICE_ROWS)):
+            ranks.delete(rank)
+        entries.timer(ctx, payload)

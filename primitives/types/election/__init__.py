@@ -1,0 +1,1 @@
+"""The type ``election``: ``handle*.py`` run in the client, and ``machine*.py`` in every replica."""

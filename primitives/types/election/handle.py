@@ -1,0 +1,327 @@
+"""Elections, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Final, Self
+
+from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost, TooLarge
+from quorate.primitives.handles.blocks import Background
+from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    ClientPort,
+    Lease,
+    ReadLevel,
+    Taking,
+    check_revision,
+)
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.election.machine import (
+    CANDIDATE,
+    DATA_BYTES_MAX,
+    LED,
+    LED_HEAD,
+    LENGTH,
+    VACANT,
+    ElectionMachine,
+    Op,
+    QueryOp,
+)
+from quorate.primitives.wire.codec import Value, encode_value, read_value
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import Answer
+from quorate.primitives.wire.together import shown_name
+
+
+class Deposed(QuorateError):
+    """Another client ended this candidacy or term with ``anoint``, ``demote`` or ``evict``. Campaign again to
+    lead again."""
+
+    retry = Retry.AMBIGUOUS
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A candidate in an election; the leader is one, too."""
+
+    id: int
+    """Identifies this candidacy: the revision at which it began."""
+    session: int
+    """The number of the candidate's session in the election's group."""
+    data: Value
+    """The data that the candidate campaigned with; a ``quorate.Unreadable`` if the bytes are no value."""
+
+
+@dataclass(frozen=True, slots=True)
+class Leadership:
+    """The leader of an election, and the candidates who wait."""
+
+    leader: Candidate | None
+    """None if there is no leader."""
+    term: int
+    """The leader's fencing token, which grows with each leader; 0 if there is no leader."""
+    candidates: tuple[Candidate, ...] = ()
+    """The waiting candidates in their order. Only :meth:`Election.leadership` fills it."""
+
+
+_NOBODY: Final = Leadership(None, 0)
+
+
+def _leadership(value: bytes) -> Leadership:
+    term, session, number = LED_HEAD.unpack_from(value)
+    return Leadership(Candidate(number, session, read_value(value[LED_HEAD.size :])), term)
+
+
+def _stood(content: bytes) -> Candidate:
+    session, number = CANDIDATE.unpack_from(content)
+    return Candidate(number, session, read_value(content[CANDIDATE.size :]))
+
+
+class Term(Held):
+    """The leadership of this client, until it resigns, loses its lease or is deposed.
+
+    ``async with term:`` runs a block and then resigns. The block is cancelled if the lease is lost, which
+    raises SessionLost, or if another client deposes this one, which raises Deposed. A term can be entered
+    once.
+    """
+
+    WHAT = "the leadership of"
+
+    __slots__ = ("_attending", "id")
+
+    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, id: int) -> None:
+        super().__init__(port, ref, token, lease)
+        self._attending: Final = Background(self._attend)
+        self.id: Final = id
+        """The id of the candidacy; see :class:`Candidate`."""
+
+    @property
+    def term(self) -> int:
+        """The fencing token, higher than those of all earlier leaders. Send it along with the leader's
+        requests, and have their receivers reject lower ones."""
+        return self.token
+
+    async def resign(self) -> bool:
+        """Ends the leadership; the same as :meth:`release`."""
+        return await self.release()
+
+    async def _send_release(self) -> Answer:
+        return await self._port.command(self._ref, Op.RESIGN, [self.token], carry_on=True)
+
+    async def __aenter__(self) -> Self:
+        """Starts to guard the block. Returns itself."""
+        await super().__aenter__()
+        self._attending.start()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        """Resigns. Raises SessionLost or Deposed if the term has ended, unless the block raised another
+        error."""
+        try:
+            return await super().__aexit__(kind, error, trace)
+        finally:
+            await self._attending.stop()
+
+    def _deleted(self) -> QuorateError:
+        return Deposed(f"the leadership of {shown_name(self._ref.name)} is over: the election was deleted")
+
+    async def _attend(self) -> None:
+        """Cancels the block if another client ends the term."""
+        try:
+            await self._port.command(self._ref, Op.ATTEND, [self.token], deferred=True)
+        except SessionLost:
+            return  # The guard of the lease reports it.
+        except Exception as error:
+            self._cancel_block(error)
+        else:
+            if not self._released:
+                text = f"the leadership of {shown_name(self._ref.name)} was ended by another client"
+                self._cancel_block(Deposed(text))
+
+
+class _Campaign(Taking):
+    """Waits for a term, and runs its block."""
+
+    __slots__ = ("_data", "_election", "_term")
+
+    def __init__(self, election: Election, data: bytes) -> None:
+        self._election: Election | None = election
+        """None once the block was entered."""
+        self._data: Final = data
+        self._term: Term | None = None
+
+    async def __aenter__(self) -> Term:
+        election, self._election = self._election, None
+        if election is None:
+            raise RuntimeError("a campaign is for one block: call campaign() again for another one")
+        self._term = await election._stand(self._data)
+        return await self._term.__aenter__()
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> bool | None:
+        if self._term is None:
+            raise RuntimeError("a block that was not entered cannot be left")
+        return await self._term.__aexit__(kind, error, trace)
+
+
+class Election(WatchedHandle):
+    """One leader at a time among all clients that campaign. Candidates lead in the order in which they came.
+
+    ``async with client.election("name").campaign("node-1") as term:`` waits until this client leads, then
+    runs the block. The block is cancelled if the client cannot reach the cluster for its session timeout,
+    which raises SessionLost, or if another client ends the term, which raises Deposed; an error that the
+    block raises itself goes first. Leaving the block resigns. In a cancelled block that may take up to a
+    second.
+
+    ``term.term`` is the fencing token. Send it along with the leader's requests, and have their receivers
+    reject lower ones: only that stops a former leader that does not know yet that it was replaced.
+
+    A client may campaign several times at once; each is a candidate of its own. :meth:`observe` follows the
+    leaders.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            election = client.election("documented scheduler")
+            async with election.campaign({"host": "node-1"}) as term:
+                leadership = await election.leader()
+                assert leadership.term == term.term
+                assert leadership.leader.data == {"host": "node-1"}
+            assert await election.leader() is None
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = ElectionMachine.TYPE
+    NAME = ElectionMachine.NAME
+    EVENTS = EventShape(value=_leadership, kinds={LED: "led", VACANT: "vacant"})
+
+    __slots__ = ("_terms",)
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+        self._terms: Final[list[Term]] = []
+        """The terms won through this handle that may not have ended yet."""
+
+    def campaign(self, data: Value = None) -> AbstractAsyncContextManager[Term]:
+        """Campaigns and leads for an ``async with`` block; see :class:`Election`. ``data`` is a value of at
+        most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does."""
+        return _Campaign(self, encode_data(data))
+
+    async def stand(self, data: Value = None) -> Term:
+        """Campaigns without a block: waits until this client leads, and returns the term, which is held until
+        it is released or lost. ``campaign`` is this and a block.
+
+        Raises SessionLost if the lease is lost while waiting, Deposed if the candidate is evicted, and
+        Overloaded if there are too many candidates. A cancelled call leaves no candidate behind, which may
+        take up to a second.
+        """
+        return await self._stand(encode_data(data))
+
+    async def _stand(self, data: bytes) -> Term:
+        answer = await self._port.command(self._ref, Op.CAMPAIGN, [], data, deferred=True)
+        if answer.code != Code.OK:
+            raise Deposed(f"the candidate was evicted from {self.name!r}")
+        number, id = CANDIDATE.unpack(answer.result)
+        term = Term(self._port, self._ref, number, self._port.lease(self._ref), id)
+        self._terms[:] = [other for other in self._terms if other.remaining() > 0]
+        self._terms.append(term)
+        return term
+
+    async def resign(self) -> bool:
+        """Ends every term won through this handle, and returns whether there was one. Their blocks go on."""
+        not_in_transactions(self._port, "it may end several terms: use resign() of the term")
+        return any([await term.release() for term in list(self._terms)])
+
+    async def leader(self, *, read: ReadLevel | None = None) -> Leadership | None:
+        """Returns the leader and its term, or None if there is no leader."""
+        answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=read or self._read)
+        return None if answer is None or answer.code != Code.OK else _leadership(answer.result)
+
+    async def leadership(self, *, read: ReadLevel | None = None) -> Leadership:
+        """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
+        candidates and 256 KiB, each at one moment."""
+        candidates: list[Candidate] = []
+        after = b""
+        while True:
+            answer = await self._port.query(self._ref, QueryOp.LEADERSHIP, [after], read=read or self._read)
+            if answer is None:
+                return _NOBODY
+            (length,) = LENGTH.unpack_from(answer.result)
+            page_at = LENGTH.size + length
+            rows, more = decode_page(answer.result[page_at:])
+            candidates += [_stood(content) for _, content in rows]
+            if not more:
+                found = _leadership(answer.result[LENGTH.size : page_at]) if length else _NOBODY
+                return Leadership(found.leader, found.term, tuple(candidates))
+            after = rows[-1][0]
+
+    async def observe(self) -> AsyncGenerator[Leadership, None]:
+        """Yields the current leadership and then every change of it, for ``async for``. ``leader`` is None
+        while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises what
+        watches do."""
+        async with self.watch() as events:
+            answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
+            known = 0 if answer is None else answer.revision
+            yield _NOBODY if answer is None or answer.code != Code.OK else _leadership(answer.result)
+            async for event in events:
+                if event.revision > known:
+                    yield event.value if event.kind == "led" else _NOBODY
+
+    def watch(
+        self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES
+    ) -> Watch:
+        """Watches the changes from now on: ``async with election.watch() as events``. Their kinds are
+        ``led``, whose value is a :class:`Leadership`, and ``vacant``. The options are those of
+        :meth:`Map.watch`."""
+        return self._watch(position=position, progress=progress, buffer_bytes=buffer_bytes)
+
+    async def anoint(self, candidate: Candidate | int) -> bool:
+        """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
+        has left the election, as the methods below do."""
+        return await self._arrange(Op.ANOINT, candidate)
+
+    async def promote(self, candidate: Candidate | int) -> bool:
+        """Makes a candidate the next to lead."""
+        return await self._arrange(Op.PROMOTE, candidate)
+
+    async def demote(self, candidate: Candidate | int) -> bool:
+        """Makes a candidate the last to lead. If it leads, it is deposed."""
+        return await self._arrange(Op.DEMOTE, candidate)
+
+    async def evict(self, candidate: Candidate | int) -> bool:
+        """Removes a candidate, whose campaign raises Deposed. If it leads, it is deposed."""
+        return await self._arrange(Op.EVICT, candidate)
+
+    async def _arrange(self, op: int, candidate: Candidate | int) -> bool:
+        number = check_revision(candidate.id if isinstance(candidate, Candidate) else candidate, "candidate")
+        return (await self._port.command(self._ref, op, [number])).code == Code.OK
+
+
+def encode_data(data: Value) -> bytes:
+    """Encodes a candidate's data. Raises TypeError or TooLarge."""
+    encoded = encode_value(data)
+    if len(encoded) > DATA_BYTES_MAX:
+        raise TooLarge(f"a candidate's data of {len(encoded)} bytes; at most {DATA_BYTES_MAX} are allowed")
+    return encoded
+
+
+publish(Candidate, Deposed, Election, Leadership, Term)

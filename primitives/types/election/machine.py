@@ -1,0 +1,405 @@
+"""The replicated half of elections.
+
+Leadership is a grant, like that of a lock: a session's number, and the term, which is the revision of the
+command that granted it. Readers check whether the session is alive, so the log entry that ends a session ends
+its leadership at once. Candidates wait in a line (see ``line``), ordered by a rank that PROMOTE and DEMOTE
+change. A candidate's id is the revision at which it began to campaign.
+
+The command that ends a term makes the first candidate with a living session the leader. If it meets many
+candidates of ended sessions, a timer continues. A leader learns that it was deposed from the deferred reply
+to ATTEND.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_VALUE,
+    CONDITION,
+    PENDING,
+    TOO_LARGE,
+    bad_op,
+    within,
+)
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, INT_MAX, PAGE_BYTES_MAX, PAGE_ROWS_MAX
+from quorate.primitives.wire.operations import Body, Bytes, Number, Operation, Operations, Space
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+DATA_BYTES_MAX: Final = 64 * 1024
+"""The size of a candidate's encoded data."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    CAMPAIGN: Final = 1
+    """``[]``, body: the candidate's data. Answers the term and the candidate's id, 8 bytes each; the
+    reply is deferred until it leads. CONDITION if the candidate was evicted."""
+    RESIGN: Final = 2
+    """``[term]``; CONDITION if that term, of this session, is over."""
+    ATTEND: Final = 3
+    """``[term]``: the reply is deferred until that term, of this session, is over."""
+    ANOINT: Final = 4
+    """``[id]``: makes that candidate the leader. This and the following answer CONDITION for an id that is no
+    candidate."""
+    PROMOTE: Final = 5
+    """``[id]``: makes that candidate the next to lead."""
+    DEMOTE: Final = 6
+    """``[id]``: makes that candidate the last to lead, and ends its term if it leads."""
+    EVICT: Final = 7
+    """``[id]``: removes that candidate, and ends its term if it leads."""
+
+
+class QueryOp:
+    """Queries."""
+
+    LEADER: Final = 1
+    """``[]``; the leader as in the value of ``LED``, or CONDITION if there is none."""
+    LEADERSHIP: Final = 2
+    """``[after]``: the answer of LEADER after its length (4 bytes; 0: none), then a page (see ``pages``) of
+    the candidates after the rank ``after`` (empty: all): rank, and session, id and data."""
+
+
+LED: Final = 16
+"""The kind of the event of a new leader. Its value: term, session and id, 8 bytes each, and data."""
+VACANT: Final = 17
+"""The kind of the event when there is no leader any more. It has no value."""
+
+_STATE_TABLE: Final = 0
+_LEADER: Final = b"l"
+"""The row with the leader's part of the value of ``LED``."""
+_IDS: Final = 1
+"""Candidate's id → its rank in the line."""
+_LINE: Final = Line(2)
+"""The candidates by rank, with their ids and data."""
+
+_RANK_MIDDLE: Final = 1 << 63
+_STATE: Final = struct.Struct(">QQQQQI")
+LED_HEAD: Final = struct.Struct(">QQQ")
+"""Term, session and id; the data follow."""
+CANDIDATE: Final = struct.Struct(">QQ")
+"""Session and id, followed by the data; in the answer to CAMPAIGN, term and id."""
+LENGTH: Final = struct.Struct(">I")
+_BAD_OP: Final = bad_op("election")
+_TERM: Final = Number("term")
+_CANDIDATE_ID: Final = Number("id")
+_OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many stand in this election")
+
+
+class _State(NamedTuple):
+    """A row of ``_STATE_TABLE``. The waiter of an ATTEND may follow it."""
+
+    session: int = 0
+    """The leader's session; 0: there is no leader."""
+    term: int = 0
+    """The last term."""
+    id: int = 0
+    """The candidate id of the current or last leader."""
+    low: int = _RANK_MIDDLE
+    """All ranks are higher than this."""
+    high: int = _RANK_MIDDLE
+    """The highest rank."""
+    waiting: int = 0
+    """The number of candidates, including those of ended sessions."""
+    attends: bytes = b""
+
+
+def _state(view: View) -> _State:
+    row = view.view(_STATE_TABLE).get(b"")
+    if row is None:
+        return _State()
+    return _State(*(*_STATE.unpack_from(row), row[_STATE.size :]))
+
+
+def _save(ctx: Context, state: _State) -> None:
+    ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state[:-1]) + state.attends)
+
+
+def _leads(view: View, state: _State) -> bool:
+    return state.session != 0 and view.alive(state.session)
+
+
+def _leave(ctx: Context, entry: LineEntry) -> None:
+    """Removes a candidate from the line."""
+    _LINE.remove(ctx, entry)
+    ctx.table(_IDS).delete(entry.load[: U64.size])
+
+
+def _install(ctx: Context, state: _State, session: int, load: bytes) -> bytes:
+    """Makes a candidate the leader; ``load`` has its id and data. Returns the answer to its CAMPAIGN."""
+    term = ctx.revision
+    if term <= state.term:
+        raise InvariantViolation(f"an election's term {term} after {state.term}")
+    (number,) = U64.unpack_from(load)
+    value = U64.pack(term) + U64.pack(session) + load
+    ctx.table(_STATE_TABLE).put(_LEADER, value)
+    _save(ctx, state._replace(session=session, term=term, id=number, attends=b""))
+    ctx.emit(LED, b"", value)
+    return U64.pack(term) + load[: U64.size]
+
+
+def _depose(ctx: Context, state: _State) -> _State:
+    """Ends the current term, answers its ATTEND, and gives up the hold on the leader's session."""
+    if state.attends:
+        ctx.answer(state.attends, OK)
+    ctx.unhold(state.session)
+    return state._replace(session=0, attends=b"")
+
+
+def _elect(ctx: Context, state: _State) -> None:
+    """Makes the first candidate with a living session the leader, or arms a timer to continue the search.
+    Emits ``VACANT`` if there is none."""
+    if not ctx.use():
+        _save(ctx, state._replace(session=0, attends=b""))
+        return
+    for _ in range(min(SLICE_WAITERS, state.waiting)):
+        entry = _LINE.first(ctx, U64.pack(state.low))
+        if entry is None:
+            raise InvariantViolation(f"an election lacks {state.waiting} candidates that it counts")
+        _leave(ctx, entry)
+        state = state._replace(low=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
+        if ctx.alive(entry.session):
+            ctx.answer(entry.waiter, (Code.OK, _install(ctx, state, entry.session, entry.load)))
+            return
+    _save(ctx, state._replace(session=0, attends=b""))
+    if state.waiting:
+        ctx.arm(0, b"")
+    elif ctx.table(_STATE_TABLE).get(_LEADER) is not None:
+        ctx.table(_STATE_TABLE).delete(_LEADER)
+        ctx.emit(VACANT, b"")
+
+
+def _campaign(ctx: Context, body: bytes) -> Result:
+    if not body:
+        return BAD_VALUE
+    if len(body) > DATA_BYTES_MAX:
+        return TOO_LARGE
+    state = _state(ctx)
+    load = U64.pack(ctx.revision) + body
+    # While candidates wait, a newcomer must not overtake them, even if there is no leader for a moment.
+    if not state.waiting and not _leads(ctx, state) and ctx.use():
+        ctx.hold()
+        return Code.OK, _install(ctx, state, ctx.session, load)
+    if state.waiting >= WAITERS_MAX:
+        return _OVERLOADED
+    rank = U64.pack(state.high + 1)
+    _LINE.join(ctx, rank, load)
+    ctx.table(_IDS).put(load[: U64.size], rank)
+    _save(ctx, state._replace(high=state.high + 1, waiting=state.waiting + 1))
+    return PENDING
+
+
+def _resign(ctx: Context, state: _State, session: int, term: int) -> Result:
+    if state.session != session or state.term != term:
+        return CONDITION
+    _elect(ctx, _depose(ctx, state))
+    return OK
+
+
+def _attend(ctx: Context, term: int) -> Result:
+    state = _state(ctx)
+    if state.session != ctx.session or state.term != term or not ctx.use():
+        return OK
+    if state.attends:
+        return BAD_ARGS
+    _save(ctx, state._replace(attends=ctx.defer()))
+    return PENDING
+
+
+def _candidate(ctx: Context, number: int) -> LineEntry | None:
+    """Returns the candidate with that id, if its session is alive."""
+    rank = ctx.table(_IDS).get(U64.pack(number))
+    entry = None if rank is None else _LINE.at(ctx, rank)
+    return entry if entry is not None and ctx.alive(entry.session) else None
+
+
+def _anoint(ctx: Context, state: _State, number: int) -> Result:
+    if _leads(ctx, state) and state.id == number:
+        return OK
+    entry = _candidate(ctx, number)
+    if entry is None or not ctx.use():
+        return CONDITION
+    if state.session:
+        state = _depose(ctx, state)
+    _leave(ctx, entry)
+    state = state._replace(waiting=state.waiting - 1)
+    ctx.answer(entry.waiter, (Code.OK, _install(ctx, state, entry.session, entry.load)))
+    return OK
+
+
+def _promote(ctx: Context, state: _State, number: int) -> Result:
+    if _leads(ctx, state) and state.id == number:
+        return OK
+    entry = _candidate(ctx, number)
+    if entry is None:
+        return CONDITION
+    _LINE.move(ctx, entry, U64.pack(state.low))
+    ctx.table(_IDS).put(U64.pack(number), U64.pack(state.low))
+    _save(ctx, state._replace(low=state.low - 1))
+    return OK
+
+
+def _demote(ctx: Context, state: _State, number: int) -> Result:
+    if _leads(ctx, state) and state.id == number:
+        return _resign(ctx, state, state.session, state.term)
+    entry = _candidate(ctx, number)
+    if entry is None:
+        return CONDITION
+    rank = U64.pack(state.high + 1)
+    _LINE.move(ctx, entry, rank)
+    ctx.table(_IDS).put(U64.pack(number), rank)
+    _save(ctx, state._replace(high=state.high + 1))
+    return OK
+
+
+def _evict(ctx: Context, state: _State, number: int) -> Result:
+    if _leads(ctx, state) and state.id == number:
+        return _resign(ctx, state, state.session, state.term)
+    entry = _candidate(ctx, number)
+    if entry is None:
+        return CONDITION
+    _leave(ctx, entry)
+    ctx.unhold(entry.session)
+    ctx.answer(entry.waiter, CONDITION)
+    _save(ctx, state._replace(waiting=state.waiting - 1))
+    return OK
+
+
+_ARRANGEMENTS: Final[dict[int, Callable[[Context, _State, int], Result]]] = {
+    Op.ANOINT: _anoint,
+    Op.PROMOTE: _promote,
+    Op.DEMOTE: _demote,
+    Op.EVICT: _evict,
+}
+
+
+class ElectionMachine(Machine):
+    """The replicated half of :class:`Election`."""
+
+    TYPE = 22
+    NAME = "election"
+    HOLDS_ONLY = True
+    IDLE_MS = HISTORY_AGE_MS  # Watches may resume from a position for this long.
+    HAS_IDLE_ROWS = True
+    OPERATIONS = Operations(
+        {
+            Op.CAMPAIGN: Operation(
+                "CAMPAIGN", body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, deferred=True, space=Space.NEEDED
+            ),
+            Op.RESIGN: Operation("RESIGN", _TERM, space=Space.FREES),
+            Op.ATTEND: Operation("ATTEND", _TERM, deferred=True, by_holder=True, space=Space.NEEDED),
+            Op.ANOINT: Operation("ANOINT", _CANDIDATE_ID, space=Space.NEEDED),
+            Op.PROMOTE: Operation("PROMOTE", _CANDIDATE_ID, space=Space.NEEDED),
+            Op.DEMOTE: Operation("DEMOTE", _CANDIDATE_ID, space=Space.NEEDED),
+            Op.EVICT: Operation("EVICT", _CANDIDATE_ID, space=Space.FREES),
+        },
+        {
+            QueryOp.LEADER: Operation("LEADER"),
+            QueryOp.LEADERSHIP: Operation("LEADERSHIP", Bytes("after", 8, 8, or_none=True)),
+        },
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if op == Op.CAMPAIGN:
+            return BAD_ARGS if args else _campaign(ctx, body)
+        if op not in _ARRANGEMENTS and op != Op.RESIGN and op != Op.ATTEND:
+            return _BAD_OP
+        if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
+            return BAD_ARGS
+        if op == Op.RESIGN:
+            return _resign(ctx, _state(ctx), ctx.session, args[0])
+        if op == Op.ATTEND:
+            return _attend(ctx, args[0])
+        return _ARRANGEMENTS[op](ctx, _state(ctx), args[0])
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        state = _state(view)
+        leader = view.view(_STATE_TABLE).get(_LEADER) if _leads(view, state) else None
+        if op == QueryOp.LEADER and not args and not body:
+            return CONDITION if leader is None else (Code.OK, leader)
+        if op != QueryOp.LEADERSHIP:
+            return _BAD_OP
+        if body or len(args) != 1 or type(args[0]) is not bytes or len(args[0]) not in (0, U64.size):
+            return BAD_ARGS
+        shown = leader or b""
+        candidates = (
+            (entry.place, entry.waiter[: U64.size] + entry.load)
+            for entry in _LINE.behind(view, args[0])
+            if view.alive(entry.session)
+        )
+        page = encode_page(candidates, PAGE_ROWS_MAX, PAGE_BYTES_MAX)
+        return Code.OK, LENGTH.pack(len(shown)) + shown + page
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether there is a leader or a candidate, or the call waits for the end of a term."""
+        return op != Op.CAMPAIGN or next(self.claims(view), None) is not None
+
+    def keeper(self, view: View) -> int | None:
+        """The leader."""
+        return _state(view).session or None
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether it has candidates."""
+        return _state(view).waiting > 0
+
+    def draining(self, ctx: Context) -> None:
+        """Tells the leader that its term is over. The next one begins only when it has resigned."""
+        state = _state(ctx)
+        if state.attends:
+            ctx.answer(state.attends, OK)
+            _save(ctx, state._replace(attends=b""))
+
+    def claims(self, view: View) -> Iterator[Claim]:
+        """The leader, and the candidates by rank."""
+        state = _state(view)
+        if _leads(view, state):
+            yield Claim(state.session, False, "", b"", state.term)
+        for entry in _LINE.behind(view, b""):
+            if view.alive(entry.session):
+                yield Claim(entry.session, True, "", b"", entry.sequence)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to search for a candidate with a living session."""
+        state = _state(ctx)
+        if not _leads(ctx, state):
+            _elect(ctx, state)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Ends the session's term, then removes a slice of its candidates."""
+        state = _state(ctx)
+        if state.session == session:
+            _elect(ctx, state)
+            state = _state(ctx)
+        entries = _LINE.drop(ctx, session)
+        for entry in entries:
+            ctx.table(_IDS).delete(entry.load[: U64.size])
+        if entries:
+            _save(ctx, state._replace(waiting=state.waiting - len(entries)))
+        return len(entries) < SLICE_WAITERS
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a candidate or an ATTEND, or ends the term that was granted."""
+        state = _state(ctx)
+        if granted is not None:
+            if len(granted) == CANDIDATE.size:
+                _resign(ctx, state, U64.unpack_from(waiter)[0], U64.unpack_from(granted)[0])
+            return OK
+        if waiter == state.attends:
+            _save(ctx, state._replace(attends=b""))
+            return OK
+        entry = _LINE.withdraw(ctx, waiter)
+        if entry is not None:
+            ctx.table(_IDS).delete(entry.load[: U64.size])
+            _save(ctx, state._replace(waiting=state.waiting - 1))
+        return OK

@@ -1,0 +1,361 @@
+"""Key spaces of etcd's clients, as Python programs call them."""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import AsyncIterator, Iterable
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, CommandRefused, Compacted
+from quorate.primitives.handles.gathering import beforehand
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64, check_revision
+from quorate.primitives.handles.lease_endings import grant_etcd_lease, is_whole, wait_for_etcd_lease
+from quorate.primitives.handles.watch import BUFFER_BYTES
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.etcd.handle_moments import completed
+from quorate.primitives.types.etcd.handle_reading import (
+    EtcdEntries,
+    Reading,
+    ask,
+    read_lease_keys,
+    read_leases,
+    read_page,
+    until_whole,
+)
+from quorate.primitives.types.etcd.handle_sending import Sender, send_once
+from quorate.primitives.types.etcd.handle_watch import EVENTS, EtcdChanges
+from quorate.primitives.types.etcd.machine import EtcdMachine, Op, QueryOp
+from quorate.primitives.types.etcd.wire import EtcdCheck as EtcdCheck
+from quorate.primitives.types.etcd.wire import EtcdDelete as EtcdDelete
+from quorate.primitives.types.etcd.wire import EtcdDeleted as EtcdDeleted
+from quorate.primitives.types.etcd.wire import EtcdEntry as EtcdEntry
+from quorate.primitives.types.etcd.wire import EtcdFlag as EtcdFlag
+from quorate.primitives.types.etcd.wire import EtcdOutcome as EtcdOutcome
+from quorate.primitives.types.etcd.wire import EtcdPage as EtcdPage
+from quorate.primitives.types.etcd.wire import EtcdPut as EtcdPut
+from quorate.primitives.types.etcd.wire import EtcdRange as EtcdRange
+from quorate.primitives.types.etcd.wire import EtcdRelation as EtcdRelation
+from quorate.primitives.types.etcd.wire import EtcdTarget as EtcdTarget
+from quorate.primitives.types.etcd.wire import EtcdTransaction as EtcdTransaction
+from quorate.primitives.types.etcd.wire import Refusal
+from quorate.primitives.wire.records import U64
+
+_ALL: Final = b"\x00"
+"""The first of all keys. As the end of a range: to the last one."""
+_SIGNED: Final = struct.Struct(">q")
+
+
+class EtcdResult(NamedTuple):
+    """What a transaction did."""
+
+    revision: int
+    """The revision after it."""
+    held: bool
+    """Whether all checks held."""
+    results: tuple[Any, ...]
+    """For each step that ran: the previous :class:`EtcdEntry` or None of a put, and otherwise an
+    :class:`EtcdDeleted`, :class:`EtcdPage` or :class:`EtcdOutcome`."""
+
+
+class EtcdHistory(NamedTuple):
+    """Which revisions of a key space can be read."""
+
+    oldest: int
+    """0: all."""
+    latest: int
+    """The present one."""
+
+
+class EtcdLease(NamedTuple):
+    """How long a lease lasts."""
+
+    ttl: int
+    """Its time to live in seconds."""
+    left: int
+    """Seconds until it ends, unless it is renewed."""
+
+
+class Etcd(WatchedHandle):
+    """The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and the
+    same revisions.
+
+    Nodes that serve etcd's API use the key space of a namespace that is called ``etcd``, as by default here.
+    Its revisions are etcd's: the first change has revision 2, and each call that changes something adds 1.
+    Texts that are given as keys and values stand for their UTF-8.
+
+    Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
+    a restore from a backup, and if the key space is deleted and created again, the revisions go on
+    1,000,000,000 higher.
+
+    Programs that need no etcd have more from :class:`~quorate.Kv`. Every call waits for the
+    cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect exactly
+    once. ``read`` sets how fresh an answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+    from quorate import EtcdCheck, EtcdPut, EtcdRange, EtcdRelation, EtcdTarget
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            settings = client.etcd("documented keys of etcd")
+            seen = await settings.put("mode", "green")
+            is_same = EtcdCheck(b"mode", EtcdTarget.MOD, EtcdRelation.EQUAL, seen)
+            result = await settings.transact([is_same], [EtcdPut(b"mode", b"blue")], [EtcdRange(b"mode")])
+            assert result.held
+            assert await settings.get("mode") == b"blue"
+            assert await settings.get("mode", revision=seen) == b"green"
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = EtcdMachine.TYPE
+    NAME = EtcdMachine.NAME
+    EVENTS = EVENTS
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str = "etcd", *, read: ReadLevel = LINEARIZABLE
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+
+    # --- One entry ------------------------------------------------------------------------------------
+
+    async def get(
+        self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
+        read: ReadLevel | None = None,
+    ) -> bytes | None:
+        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
+        that revision."""
+        entry = await self.entry(key, revision=revision, read=read)
+        return default if entry is None else entry.value
+
+    async def entry(
+        self, key: str | bytes, *, revision: int | None = None, read: ReadLevel | None = None
+    ) -> EtcdEntry | None:
+        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
+        was at that revision."""
+        asked = EtcdRange(_key(key), revision=_revision(revision))
+        found = await read_page(self._port, self._ref, asked, read or self._read)
+        return found[1].entries[0] if found is not None and found[1].entries else None
+
+    async def put(self, key: str | bytes, value: str | bytes, *, lease: int = 0) -> int:
+        """Sets the entry and returns its revision. With ``lease``, the id of one, the entry is removed when
+        that ends. Raises CommandRefused if it has ended."""
+        return (await self.transact([], [EtcdPut(_key(key), _bytes(value), _lease(lease))])).revision
+
+    async def put_if_absent(self, key: str | bytes, value: str | bytes, *, lease: int = 0) -> bool:
+        """Sets the entry if there is none. Returns whether it did."""
+        return await self.replace(key, value, revision=0, lease=lease)
+
+    async def replace(
+        self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0
+    ) -> bool:
+        """Sets the entry if ``revision`` is still that of its last change (0: if there is none). Returns
+        whether it did."""
+        is_same = EtcdCheck(_key(key), EtcdTarget.MOD, EtcdRelation.EQUAL, check_revision(revision))
+        return (await self.transact([is_same], [EtcdPut(_key(key), _bytes(value), _lease(lease))])).held
+
+    async def remove(self, key: str | bytes, *, revision: int | None = None) -> bool:
+        """Removes the entry if there is one, with ``revision`` only if that is still the one of its last
+        change. Returns whether it did."""
+        checks = []
+        if revision is not None:
+            checks = [EtcdCheck(_key(key), EtcdTarget.MOD, EtcdRelation.EQUAL, check_revision(revision))]
+        result = await self.transact(checks, [EtcdDelete(_key(key))])
+        return result.held and result.results[0].deleted == 1
+
+    # --- Transactions ---------------------------------------------------------------------------------
+
+    async def transact(
+        self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = ()
+    ) -> EtcdResult:
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
+        moment.
+
+        Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
+        rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
+        Each result shows the state at its own step, however large it is. Raises CommandRefused with etcd's
+        own text, and TooLarge for a request of more than 1.5 MiB."""
+        transaction = EtcdTransaction(tuple(checks), tuple(then), tuple(otherwise))
+        command, query = partial(self._port.command, self._ref), partial(ask, self._port, self._ref)
+        is_step = self._port.gathering.step is not None  # Then it has only one command.
+
+        def reading(attempt: int = 0) -> Reading:
+            return Reading(query, None if is_step else command)
+
+        send = partial(send_once, command) if is_step else Sender(command, reading).send
+        try:
+            sent = await send(transaction)
+        except struct.error as error:
+            raise ValueError(f"a number does not fit: {error}") from error
+        return EtcdResult(sent.revision, *await completed(transaction, sent, reading))
+
+    # --- Ranges ---------------------------------------------------------------------------------------
+
+    def range(
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None,
+    ) -> AsyncIterator[EtcdEntry]:
+        """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
+        ``prefix``, in order, with ``async for``. None is no bound. ``limit`` is the most entries to return.
+        ``reverse`` begins with the last one.
+
+        All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
+        are read in pages, so Compacted is raised five seconds after that revision was compacted."""
+        flags = EtcdFlag.UNCOUNTED | (EtcdFlag.REVERSE if reverse else 0)
+        most = 0 if limit is None else check_revision(limit, "limit")
+        asked = EtcdRange(*_bounds(start, end, prefix), _revision(revision), most, flags)
+        return EtcdEntries(self._port, self._ref, None if limit == 0 else asked, read or self._read)
+
+    async def size(
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
+    ) -> int:
+        """Returns the number of all entries, or of those in a range or with a prefix, now or at
+        ``revision``."""
+        asked = EtcdRange(*_bounds(start, end, prefix), _revision(revision), flags=EtcdFlag.COUNT_ONLY)
+        query = partial(ask, self._port, self._ref, read=read or self._read)
+        _, page = await until_whole(lambda _: Reading(query), lambda reading: reading.range(asked))
+        return page.total
+
+    async def remove_range(
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None,
+    ) -> int:
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment.
+        Returns how many there were. Without an argument it removes all entries."""
+        result = await self.transact([], [EtcdDelete(*_bounds(start, end, prefix))])
+        removed: EtcdDeleted = result.results[0]
+        return removed.deleted
+
+    # --- Leases ---------------------------------------------------------------------------------------
+
+    async def grant(self, ttl: int, *, lease: int = 0) -> int:
+        """Creates a lease and returns its id, for entries that are removed when it ends: ``ttl`` seconds
+        after the last :meth:`renew`. ``lease`` chooses the id. Raises CommandRefused if that lease exists."""
+        if ttl < 1:
+            raise ValueError(f"ttl is at least 1 second, not {ttl}")
+        args = [_lease(lease), check_int64(ttl, "ttl")]
+        command = partial(self._port.command, self._ref)
+        if self._port.gathering.step is None:
+            answer = await grant_etcd_lease(command, partial(ask, self._port, self._ref), lease, ttl)
+        else:
+            answer = await command(Op.GRANT, args)
+        if answer.code != Code.OK:
+            raise CommandRefused(Refusal.LEASE_EXISTS)
+        return int(_SIGNED.unpack_from(answer.result, U64.size)[0])
+
+    async def renew(self, lease: int) -> bool:
+        """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
+        such as a change of leaders, also starts it again, up to five minutes."""
+        answer = await self._port.command(self._ref, Op.RENEW, [_lease(lease)])
+        return bool(_SIGNED.unpack_from(answer.result, U64.size)[0])
+
+    async def revoke(self, lease: int) -> bool:
+        """Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
+        several. Returns False if it had ended."""
+        answer = await self._port.command(self._ref, Op.REVOKE, [_lease(lease)])
+        if not is_whole(answer):
+            query = partial(ask, self._port, self._ref)
+            await beforehand(self._port, partial(wait_for_etcd_lease, query, lease))
+        return answer.code == Code.OK
+
+    async def lease(self, lease: int, *, read: ReadLevel | None = None) -> EtcdLease | None:
+        """Returns how long the lease lasts, or None if it has ended."""
+        answer = await ask(self._port, self._ref, QueryOp.LEASE, [_lease(lease)], read=read or self._read)
+        if answer is None or answer.code != Code.OK:
+            return None
+        return EtcdLease(*(int(_SIGNED.unpack_from(answer.result, at)[0]) for at in (0, 8)))
+
+    async def leases(self, *, read: ReadLevel | None = None) -> list[int]:
+        """Returns the ids of all leases."""
+        return await read_leases(partial(ask, self._port, self._ref, read=read or self._read))
+
+    async def lease_keys(self, lease: int, *, read: ReadLevel | None = None) -> list[bytes]:
+        """Returns the keys of the entries that end with the lease, in order."""
+        query = partial(ask, self._port, self._ref, read=read or self._read)
+        return await read_lease_keys(query, _lease(lease))
+
+    # --- History --------------------------------------------------------------------------------------
+
+    async def compact(self, revision: int) -> None:
+        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
+        can begin there. Raises CommandRefused for a later revision than the present one, and Compacted if an
+        earlier call named this revision or a later one."""
+        try:
+            await self._port.command(self._ref, Op.COMPACT, [check_revision(revision)])
+        except CommandRefused as refused:
+            if str(refused) == Refusal.COMPACTED:
+                raise Compacted(Refusal.COMPACTED) from refused
+            raise
+
+    async def history(self, *, read: ReadLevel | None = None) -> EtcdHistory:
+        """Returns which revisions can be read."""
+        answer = await ask(self._port, self._ref, QueryOp.STATE, [], read=read or self._read)
+        if answer is None:
+            return EtcdHistory(0, 1)
+        latest, oldest = (int(U64.unpack_from(answer.result, at)[0]) for at in (0, U64.size))
+        return EtcdHistory(oldest, latest)
+
+    def watch(
+        self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on; see :class:`~quorate.Watch`.
+
+        ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
+        first change. Raises Compacted if the history begins later. ``key`` or ``prefix`` limit the events,
+        and ``previous`` adds the entries as they were before.
+
+        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal, also
+        one by a lease that has ended."""
+        after = None if revision is None else check_revision(revision)
+        return self._watch(
+            key=None if key is None else _key(key), prefix=None if prefix is None else _bytes(prefix),
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+            stream=partial(EtcdChanges, self._port, after),
+        )
+
+
+def _bytes(text: str | bytes) -> bytes:
+    if isinstance(text, str):
+        return text.encode()
+    if type(text) is not bytes:
+        raise TypeError(f"keys and values are bytes or texts, not {type(text).__name__}")
+    return text
+
+
+def _key(key: str | bytes) -> bytes:
+    if not key:
+        raise ValueError("a key has at least one byte")
+    return _bytes(key)
+
+
+def _lease(lease: int) -> int:
+    return check_int64(lease, "lease")
+
+
+def _revision(revision: int | None) -> int:
+    return 0 if revision is None else check_revision(revision)
+
+
+def _bounds(
+    start: str | bytes | None, end: str | bytes | None, prefix: str | bytes | None
+) -> tuple[bytes, bytes]:
+    """A range's first key and its end, as etcd has them."""
+    if prefix is None:
+        return _bytes(start or _ALL), _bytes(end or _ALL)
+    if start is not None or end is not None:
+        raise ValueError("a range has a prefix or bounds, not both")
+    stem = _bytes(prefix).rstrip(b"\xff")
+    return _bytes(prefix) or _ALL, stem[:-1] + bytes((stem[-1] + 1,)) if stem else _ALL
+
+
+publish(Etcd, EtcdHistory, EtcdLease, EtcdResult)

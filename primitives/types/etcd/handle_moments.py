@@ -1,0 +1,160 @@
+"""Completes the outcome of a transaction of an etcd key space.
+
+The cluster's answer may lack most of a long range, and the entries of a range that was removed at once. Each
+step must show the state of its own moment, which has no revision. But that state is the one of the revision
+before the transaction, with the changes of the earlier steps. So the client reads that revision, and repeats
+these changes on each page.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.primitives.errors import Compacted, OutcomeUnknown, QuorateError
+from quorate.primitives.types.etcd.handle_reading import Pages, Reading
+from quorate.primitives.types.etcd.handle_sending import Sent
+from quorate.primitives.types.etcd.machine_entries import entry_passes, is_within
+from quorate.primitives.types.etcd.wire import (
+    MANY,
+    EtcdDelete,
+    EtcdDeleted,
+    EtcdEntry,
+    EtcdFlag,
+    EtcdOutcome,
+    EtcdPage,
+    EtcdPut,
+    EtcdRange,
+    EtcdTransaction,
+    has_changed,
+)
+
+
+async def completed(transaction: EtcdTransaction, sent: Sent, reading: Callable[[], Reading]) -> EtcdOutcome:
+    """Returns the whole outcome. If that cannot be read although the transaction has changed something,
+    raises OutcomeUnknown: the caller must not repeat it."""
+    if not sent.is_bare and _is_whole(transaction, sent.outcome):
+        return sent.outcome
+    is_changed = has_changed(sent.outcome)
+    try:
+        return await _Moments(reading(), sent, sent.revision - is_changed).outcome(transaction, sent.outcome)
+    except QuorateError as error:
+        if not is_changed:
+            raise
+        why = "a compaction has removed them" if isinstance(error, Compacted) else error
+        text = f"the transaction took effect at revision {sent.revision}, but its results are lost: {why}"
+        raise OutcomeUnknown(text) from error
+
+
+def _is_whole(step: Any, result: Any) -> bool:
+    if isinstance(result, EtcdOutcome):
+        return all(map(_is_whole, step.then if result.held else step.otherwise, result.results))
+    if isinstance(result, EtcdPage):
+        return result.is_counted and (not result.after or 0 < step.limit == len(result.entries))
+    return not isinstance(result, EtcdDeleted) or result.deleted != MANY
+
+
+class _Moments:
+    """Goes through the steps that ran, in their order."""
+
+    __slots__ = ("_before", "_changes", "_is_bare", "_reading", "_revision")
+
+    def __init__(self, reading: Reading, sent: Sent, before: int) -> None:
+        self._reading: Final = reading
+        self._revision: Final = sent.revision
+        self._is_bare: Final = sent.is_bare
+        self._before: Final = before
+        """The revision before the transaction."""
+        self._changes: Final[list[EtcdPut | EtcdDelete]] = []
+        """The steps so far that have changed something."""
+
+    async def outcome(self, transaction: EtcdTransaction, told: EtcdOutcome) -> EtcdOutcome:
+        """Returns the whole outcome of the next steps."""
+        ran = zip(transaction.then if told.held else transaction.otherwise, told.results, strict=True)
+        return EtcdOutcome(told.held, tuple([await self._result(*one) for one in ran]))
+
+    async def _result(self, step: Any, result: Any) -> Any:
+        if isinstance(step, EtcdTransaction):
+            return await self.outcome(step, result)
+        is_whole = not self._is_bare and _is_whole(step, result)
+        if isinstance(step, EtcdRange):
+            return result if is_whole else await self._read(step)
+        wants_previous = step.flags & EtcdFlag.PREVIOUS
+        if isinstance(step, EtcdPut):
+            if wants_previous and not is_whole:
+                result = next(iter((await self._read(EtcdRange(step.key))).entries), None)
+        elif not result.deleted:
+            return result
+        elif result.deleted == MANY or (wants_previous and not is_whole):
+            flags = 0 if wants_previous else EtcdFlag.COUNT_ONLY
+            page = await self._read(EtcdRange(step.key, step.range_end, flags=flags))
+            result = EtcdDeleted(page.total, page.entries)
+        self._changes.append(step)
+        return result
+
+    async def _read(self, asked: EtcdRange) -> EtcdPage:
+        """Reads a range as it is after the steps so far."""
+        changes = [] if asked.revision else [step for step in self._changes if _touches(step, asked)]
+        if not changes:
+            at = asked._replace(revision=asked.revision or self._before)
+            return (await self._reading.range(at, is_kept=True))[1]
+        is_reversed, lists = bool(asked.flags & EtcdFlag.REVERSE), not asked.flags & EtcdFlag.COUNT_ONLY
+        has_values = lists and not asked.flags & EtcdFlag.KEYS_ONLY
+        flags = EtcdFlag.UNCOUNTED | is_reversed * EtcdFlag.REVERSE | (not has_values) * EtcdFlag.KEYS_ONLY
+        before = EtcdRange(asked.key, asked.range_end, self._before, 0, flags)
+        pages = Pages(self._reading, before, is_kept=True)
+        new = sorted({step.key for step in changes if isinstance(step, EtcdPut)}, reverse=not is_reversed)
+        entries: list[EtcdEntry] = []
+        total, has_more = 0, False
+        while not pages.is_done:
+            page = await pages.next()
+            found: dict[bytes, EtcdEntry | None] = {entry.key: entry for entry in page.entries}
+            last = page.after
+            while new and (pages.is_done or (new[-1] >= last if is_reversed else new[-1] <= last)):
+                found.setdefault(new.pop(), None)
+            there = self._changed(found, changes, has_values=has_values)
+            total += len(there)
+            if not lists or has_more:
+                continue
+            shown = [entry for entry in (there[::-1] if is_reversed else there) if entry_passes(asked, entry)]
+            if 0 < asked.limit < len(entries) + len(shown):
+                shown, has_more = shown[: asked.limit - len(entries)], True
+            self._reading.pile_up(shown)
+            entries += shown
+        return EtcdPage(tuple(entries), total, True, entries[-1].key if has_more else b"")
+
+    def _changed(
+        self, found: dict[bytes, EtcdEntry | None], changes: list[EtcdPut | EtcdDelete], *, has_values: bool
+    ) -> list[EtcdEntry]:
+        """Repeats the changes on some keys. Returns the entries that these have then, in order."""
+        keys = sorted(found)
+        for step in changes:
+            if isinstance(step, EtcdPut):
+                if step.key in found:
+                    made = _put(step, found[step.key], self._revision)
+                    found[step.key] = made if has_values else made._replace(value=b"")
+                continue
+            end = len(keys) if step.range_end == b"\x00" else bisect_left(keys, _end(step))
+            found.update(dict.fromkeys(keys[bisect_left(keys, step.key) : end]))
+        return [entry for key in keys if (entry := found[key]) is not None]
+
+
+def _end(step: EtcdDelete) -> bytes:
+    return step.range_end or step.key + b"\x00"
+
+
+def _touches(step: EtcdPut | EtcdDelete, asked: EtcdRange) -> bool:
+    """Whether a step may have changed a key of the range."""
+    if is_within(step.key, asked.key, asked.range_end):
+        return True
+    return isinstance(step, EtcdDelete) and is_within(asked.key, step.key, step.range_end)
+
+
+def _put(step: EtcdPut, former: EtcdEntry | None, revision: int) -> EtcdEntry:
+    """The entry that a step has made."""
+    if former is None:
+        return EtcdEntry(step.key, step.value, revision, revision, 1, step.lease)
+    value = former.value if step.flags & EtcdFlag.KEEP_VALUE else step.value
+    lease = former.lease if step.flags & EtcdFlag.KEEP_LEASE else step.lease
+    return EtcdEntry(step.key, value, revision, former.create_revision, former.version + 1, lease)

@@ -1,0 +1,300 @@
+"""Client calls that read the entries of an etcd key space."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+
+import anyio
+
+from quorate.primitives.errors import CommandRefused, Compacted, TooLarge, Unavailable, UpgradeNeeded
+from quorate.primitives.handles.handle import ClientPort, ReadLevel
+from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.replicated.versions import read_range
+from quorate.primitives.types.etcd.handle_counts import Counts
+from quorate.primitives.types.etcd.machine import Op, QueryOp
+from quorate.primitives.types.etcd.machine_revisions import FIRST
+from quorate.primitives.types.etcd.wire import (
+    HEAD,
+    EtcdEntry,
+    EtcdFlag,
+    EtcdPage,
+    EtcdRange,
+    Refusal,
+    decode_page,
+    encode_keys,
+    encode_range,
+    rest_of,
+)
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX
+from quorate.primitives.wire.pages import decode_page as decode_rows
+from quorate.primitives.wire.records import U64, Answer
+
+T = TypeVar("T")
+Query = Callable[[int, list[Any], bytes], Awaitable[Answer | None]]
+"""Asks a key space: operation, arguments and body. None: there is no key space."""
+Command = Callable[[int, list[Any], bytes], Awaitable[Answer]]
+"""The same for a command."""
+
+PAGE_ENTRIES: Final = 2000
+"""The most entries that one query returns, so that the node soon turns to other work."""
+HOLD_S: Final = 1.0
+"""How often a long read holds its revision."""
+ENTRY_BYTES: Final = 200
+"""The memory of an entry besides its key and value."""
+ATTEMPTS_MAX: Final = 5
+"""How often a read of the present begins."""
+_KEPT: Final = {
+    QueryOp.RANGE: QueryOp.RANGE_KEPT, QueryOp.COUNT: QueryOp.COUNT_KEPT, QueryOp.AT: QueryOp.AT_KEPT,
+}
+_NOTHING: Final = EtcdPage((), 0, True, b"")
+
+
+async def ask(
+    port: ClientPort, ref: Reference, op: int, args: list[Any], body: bytes = b"", *,
+    read: ReadLevel | None = None,
+) -> Answer | None:
+    """Like ``ClientPort.query``, but raises Compacted for a revision that can no longer be read."""
+    try:
+        return await port.query(ref, op, args, body, read=read)
+    except CommandRefused as refused:
+        if str(refused) == Refusal.COMPACTED:
+            raise Compacted(Refusal.COMPACTED) from refused
+        raise
+
+
+async def read_page(
+    port: ClientPort, ref: Reference, asked: EtcdRange, read: ReadLevel | None
+) -> tuple[int, EtcdPage] | None:
+    """Returns the present revision and the first page of a range; None if there is no key space."""
+    answer = await ask(port, ref, QueryOp.RANGE, [], encode_range(asked), read=read)
+    if answer is None:
+        return None
+    return int(U64.unpack_from(answer.result)[0]), decode_page(answer.result, U64.size)
+
+
+class Reading:
+    """One read, which may take many queries. It goes on at a compacted revision as long as the cluster keeps
+    that: see ``machine_revisions.py``. Beyond that, the methods raise Compacted, and set
+    :attr:`is_overtaken`."""
+
+    __slots__ = ("_bytes", "_bytes_max", "_command", "_counts", "_held_s", "_is_compacted", "_query",
+                 "is_overtaken")
+
+    def __init__(
+        self, query: Query, command: Command | None = None, *, counts: Counts | None = None,
+        bytes_max: int = 0,
+    ) -> None:
+        """``query`` is like :func:`ask`. With ``command``, a long read holds its revision. ``counts`` spares
+        counting the same entries again. Beyond ``bytes_max`` of entries, unless 0, it raises TooLarge."""
+        self._query: Final = query
+        self._command = command
+        self._counts: Final = counts
+        self._bytes_max: Final = bytes_max
+        self._bytes = 0
+        self._held_s = 0.0 if command is None else anyio.current_time()
+        self._is_compacted = False
+        self.is_overtaken = False
+        """Whether a revision was removed while it was read."""
+
+    async def ask(self, op: int, args: list[Any], body: bytes, kept: int = 0) -> Answer | None:
+        """Asks RANGE, COUNT or AT. ``kept``: the query goes on at this revision, which may be compacted."""
+        if not kept:
+            return await self._query(op, args, body)
+        try:
+            await self._hold(kept)
+            if not self._is_compacted:
+                try:
+                    return await self._query(op, args, body)
+                except Compacted:
+                    self._is_compacted = True
+            return await self._query(_KEPT[op], args, body)
+        except (Compacted, UpgradeNeeded) as error:  # Former releases keep nothing.
+            raise self.overtaken() from error
+
+    def overtaken(self) -> Compacted:
+        """Notes that the revision is gone, and returns the error."""
+        self.is_overtaken = True
+        return Compacted(Refusal.COMPACTED)
+
+    async def _hold(self, revision: int) -> None:
+        if self._command is None or anyio.current_time() < self._held_s + HOLD_S:
+            return
+        try:
+            await self._command(Op.HOLD, [revision], b"")
+        except (UpgradeNeeded, CommandRefused):  # The next query says whether the revision is gone.
+            self._command = None
+        self._held_s = anyio.current_time()
+
+    def pile_up(self, entries: Sequence[EtcdEntry]) -> None:
+        """Counts entries that stay in memory until the read ends."""
+        if self._bytes_max:
+            self._bytes += sum([len(entry.key) + len(entry.value) + ENTRY_BYTES for entry in entries])
+            if self._bytes > self._bytes_max:
+                raise TooLarge(f"an answer of more than {self._bytes_max} bytes: read it with a limit")
+
+    async def range(self, asked: EtcdRange, *, is_kept: bool = False) -> tuple[int, EtcdPage]:
+        """Returns the present revision and all that was asked for. Something follows the page only if the
+        limit has kept it out. ``is_kept``: the first query may meet a compacted revision, too."""
+        limit, counts = asked.limit, self._counts
+        lists_all = not asked.flags & EtcdFlag.COUNT_ONLY and not any(asked[5:])
+        counts_later = lists_all and (not limit or (counts is not None and counts.may_know(asked)))
+        flags = asked.flags | (EtcdFlag.UNCOUNTED if counts_later else 0)
+        # One entry more tells whether the limit has kept any out.
+        pages = Pages(self, asked._replace(limit=limit and limit + 1, flags=flags), is_kept=is_kept)
+        first = page = await pages.next()
+        entries: list[EtcdEntry] = []
+        while True:
+            self.pile_up(page.entries)
+            entries += page.entries
+            if pages.is_done:
+                break
+            page = await pages.next()
+        after = b""
+        if 0 < limit < len(entries):
+            entries.pop()
+            after = entries[-1].key
+        if lists_all and not after:
+            total = len(entries)
+        elif asked.flags & EtcdFlag.UNCOUNTED:
+            return pages.present, EtcdPage(tuple(entries), first.total, first.is_counted, after)
+        elif first.is_counted and not counts_later:
+            total = first.total
+        else:
+            total = await self._total(asked._replace(revision=pages.revision))
+        if counts is not None and lists_all and after:
+            counts.note_rest(asked._replace(revision=pages.revision), after, total - len(entries))
+        return pages.present, EtcdPage(tuple(entries), total, True, after)
+
+    async def _total(self, asked: EtcdRange) -> int:
+        """The number of entries in a range. Of one that was counted before, it only counts the difference."""
+        known = None if self._counts is None else self._counts.nearest(asked)
+        if known is None:
+            return await self.count(asked.key, asked.range_end, asked.revision)
+        total, start, end, sign = known
+        return total if start == end else total + sign * await self.count(start, end, asked.revision)
+
+    async def count(self, key: bytes, range_end: bytes, revision: int) -> int:
+        """Counts the entries of a range at a revision, which may be compacted."""
+        total = 0
+        while key:
+            answer = await self.ask(QueryOp.COUNT, [revision], encode_keys(key, range_end), revision)
+            if answer is None:
+                raise self.overtaken()
+            total += int(U64.unpack_from(answer.result)[0])
+            key = answer.result[U64.size :]
+        return total
+
+
+class Pages:
+    """The pages of a range, all as they were at one revision."""
+
+    __slots__ = ("_asked", "_kept", "_reading", "is_done", "present", "revision")
+
+    def __init__(self, reading: Reading, asked: EtcdRange, *, is_kept: bool = False) -> None:
+        """``is_kept`` is as for :meth:`Reading.range`."""
+        self._reading: Final = reading
+        self._asked = asked
+        """What is left to read."""
+        self._kept = asked.revision if is_kept else 0
+        self.is_done = False
+        """Whether no page is left."""
+        self.present = 0
+        """The key space's revision when the first page was read."""
+        self.revision = asked.revision
+        """The revision that the pages show, once the first one was read."""
+
+    async def next(self) -> EtcdPage:
+        """Reads the next page. It may be empty although others follow."""
+        asked = self._asked
+        body = encode_range(asked._replace(limit=min(asked.limit or PAGE_ENTRIES, PAGE_ENTRIES)))
+        answer = await self._reading.ask(QueryOp.RANGE, [], body, self._kept)
+        if answer is None and self.present:  # The key space was deleted meanwhile.
+            raise self._reading.overtaken()
+        page = _NOTHING if answer is None else decode_page(answer.result, U64.size)
+        if not self.present:
+            self.present = FIRST if answer is None else int(U64.unpack_from(answer.result)[0])
+            self._kept = self.revision = asked.revision or self.present
+        rest = rest_of(asked, page, self.revision)
+        self._asked, self.is_done = rest or asked, rest is None
+        return page
+
+
+async def until_whole(begin: Callable[[int], Reading], read: Callable[[Reading], Awaitable[T]]) -> T:
+    """Makes a read, and begins it again if a compaction overtakes it. ``begin`` gets the number of attempts
+    so far. A read that names its revision then raises Compacted by itself."""
+    for attempt in range(ATTEMPTS_MAX):
+        reading = begin(attempt)
+        try:
+            return await read(reading)
+        except Compacted:
+            if not reading.is_overtaken:
+                raise
+    raise Unavailable(f"compactions have overtaken the read {ATTEMPTS_MAX} times: compact less often")
+
+
+def removed_range(event: bytes, flags: int = 0) -> EtcdRange:
+    """The entries that a ``RANGE_REMOVED`` event is about, as they were before. ``event`` is its value."""
+    start, end = read_range(event[HEAD.size :])
+    return EtcdRange(start, end or b"\x00", HEAD.unpack_from(event)[0] - 1, flags=flags)
+
+
+async def read_leases(query: Query) -> list[int]:
+    """Returns the ids of all leases."""
+    found: list[int] = []
+    last, more = b"", True
+    while more:
+        answer = await query(QueryOp.LEASES, [last, PAGE_ROWS_MAX], b"")
+        rows, more = ([], False) if answer is None else decode_rows(answer.result)
+        found += [int.from_bytes(lease, "big", signed=True) for lease, _ in rows]
+        last = rows[-1][0] if rows else b""
+    return found
+
+
+async def read_lease_keys(query: Query, lease: int) -> list[bytes]:
+    """Returns the keys of the entries that end with a lease, in order."""
+    found: list[bytes] = []
+    more = True
+    while more:
+        after = encode_keys(found[-1] if found else b"")
+        answer = await query(QueryOp.LEASE_KEYS, [lease, PAGE_ROWS_MAX], after)
+        rows, more = ([], False) if answer is None else decode_rows(answer.result)
+        found += [key for key, _ in rows]
+    return found
+
+
+class EtcdEntries:
+    """Iterates over the entries of a range, page by page, all as they were at one revision. It needs no
+    closing. Tasks may share it: each entry goes to one."""
+
+    __slots__ = ("_pages", "_ready", "_turning")
+
+    def __init__(
+        self, port: ClientPort, ref: Reference, asked: EtcdRange | None, read: ReadLevel | None = None, *,
+        is_kept: bool = False,
+    ) -> None:
+        """``asked`` None: nothing. ``is_kept`` is as for :meth:`Reading.range`."""
+        reading = Reading(partial(ask, port, ref, read=read))
+        self._pages: Final = None if asked is None else Pages(reading, asked, is_kept=is_kept)
+        self._ready: deque[EtcdEntry] = deque()
+        self._turning: Final = Turns()
+
+    def __aiter__(self) -> EtcdEntries:
+        """Returns itself."""
+        return self
+
+    async def __anext__(self) -> EtcdEntry:
+        """Returns the next entry."""
+        while not self._ready:
+            async with self._turning:
+                if not self._ready:  # Else another task has read the page.
+                    await self._turn()
+        return self._ready.popleft()
+
+    async def _turn(self) -> None:
+        if self._pages is None or self._pages.is_done:
+            raise StopAsyncIteration
+        self._ready.extend((await self._pages.next()).entries)

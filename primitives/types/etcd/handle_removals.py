@@ -1,0 +1,48 @@
+"""Tells which entries a range had that a transaction has removed at once.
+
+Its event only has the bounds, so watches list the range at the revision before. But earlier steps of the same
+transaction may have removed some of these entries, and put others.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.types.etcd.machine_entries import is_within
+from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdRange
+
+
+class EarlierSteps:
+    """What the events of one revision have changed so far."""
+
+    __slots__ = ("_keys", "_overlapping", "_ranges")
+
+    def __init__(self) -> None:
+        self._keys: Final[dict[bytes, EtcdEntry | None]] = {}
+        self._ranges: Final[list[EtcdRange]] = []
+        self._overlapping: list[EtcdRange] = []
+        """The earlier ranges that share keys with the last one."""
+
+    def change(self, key: bytes, entry: EtcdEntry | None) -> None:
+        """Notes that a key was put, or removed."""
+        self._keys[key] = entry
+
+    def remove(self, removed: EtcdRange) -> list[EtcdEntry]:
+        """Notes that a range was removed. Returns the entries that earlier steps had put there, in the
+        order of their keys."""
+        start, end = removed.key, removed.range_end
+        self._overlapping = [
+            other for other in self._ranges
+            if is_within(other.key, start, end) or is_within(start, other.key, other.range_end)
+        ]
+        self._ranges.append(removed)
+        put = [one for one in self._keys.values() if one is not None and is_within(one.key, start, end)]
+        for entry in put:
+            self._keys[entry.key] = None
+        return sorted(put)
+
+    def has_left(self, key: bytes) -> bool:
+        """Whether an entry of the revision before was still there when the last range was removed."""
+        if key in self._keys:
+            return False
+        return not any(is_within(key, other.key, other.range_end) for other in self._overlapping)

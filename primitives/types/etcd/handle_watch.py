@@ -1,0 +1,177 @@
+"""The watches of etcd key spaces: an event for each key, with the revisions that etcd would have."""
+
+from __future__ import annotations
+
+from collections import deque
+from heapq import merge
+from types import TracebackType
+from typing import Any, Final
+
+from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import PROGRESS, EventShape, StreamEvent, WatchPort
+from quorate.primitives.replicated.versions import RANGE_REMOVED
+from quorate.primitives.types.etcd.handle_reading import EtcdEntries, ask, removed_range
+from quorate.primitives.types.etcd.handle_removals import EarlierSteps
+from quorate.primitives.types.etcd.machine import QueryOp
+from quorate.primitives.types.etcd.wire import (
+    END,
+    HEAD,
+    PUT_PART,
+    REMOVED_PART,
+    EtcdEntry,
+    EtcdFlag,
+    EtcdRange,
+    decode_entries,
+)
+from quorate.primitives.types.etcd.wire import KEY_BYTES_MAX as ETCD_KEY_BYTES_MAX
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import KEY_BYTES_MAX
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U32, U64
+
+_KINDS: Final = {
+    PUT_PART: EventKind.PUT, REMOVED_PART: EventKind.REMOVED, EventKind.EXPIRED: EventKind.REMOVED,
+}
+
+
+def _entry(data: bytes) -> EtcdEntry | None:
+    """The entry that an event has; None for a removal."""
+    entry = decode_entries(data)[0]
+    return entry if entry.version else None
+
+
+EVENTS: Final = EventShape(value=_entry, key=bytes)
+
+
+def _whole(key: bytes, content: bytes) -> bytes:
+    """Encodes an entry from its key and from what an event has: ``HEAD`` and value."""
+    value = content[HEAD.size :]
+    return b"".join((content[: HEAD.size], U32.pack(len(key)), key, U32.pack(len(value)), value))
+
+
+class EtcdChanges:
+    """The events of an etcd key space after a revision, if one is given. Implements ``WatchPort``.
+
+    If a large range was removed at once, its keys are read at the revision before, so that each has its
+    event."""
+
+    __slots__ = ("_earlier", "_filter", "_is_prefix", "_oldest", "_options", "_port", "_previous", "_ready",
+                 "_ref", "_removed", "_revision", "_stream")
+
+    def __init__(self, port: ClientPort, revision: int | None, ref: Reference, **options: Any) -> None:
+        """``options`` are those of ``ClientPort.watch``."""
+        self._port: Final = port
+        self._ref: Final = ref
+        self._revision: Final = revision
+        self._previous: Final[bool] = options["previous"]
+        self._oldest = 0
+        """The oldest revision when the watch began. As in etcd, its events have no previous entries."""
+        self._is_prefix: Final = options["key"] is None
+        self._filter: Final[bytes] = (options["prefix"] if self._is_prefix else options["key"]) or b""
+        self._ready: Final[deque[StreamEvent]] = deque()
+        self._earlier = EarlierSteps()
+        self._removed: StreamEvent | None = None
+        """A range that was removed, and whose keys are still to be read."""
+        if len(self._filter) > KEY_BYTES_MAX:  # Nodes take no longer filters: see :meth:`_wants`.
+            options = {**options, "key": None, "prefix": self._filter[:KEY_BYTES_MAX]}
+        self._options: Final = options
+        self._stream: WatchPort = port.watch(ref, **options)
+
+    @property
+    def existed(self) -> bool:
+        return self._stream.existed
+
+    @property
+    def is_here(self) -> bool:
+        return self._stream.is_here
+
+    @property
+    def position(self) -> Position | None:
+        return None if self._ready or self._removed is not None else self._stream.position
+
+    async def __aenter__(self) -> EtcdChanges:
+        if self._revision is not None:
+            answer = await ask(self._port, self._ref, QueryOp.AT, [self._revision])
+            now = None if answer is None else await self._port.position(self._ref)
+            if answer is not None and now is not None:
+                after = Position.at(now.cluster, now.primitive, [U64.unpack(answer.result)[0]])
+                self._stream = self._port.watch(self._ref, **{**self._options, "after": after})
+            state = await ask(self._port, self._ref, QueryOp.STATE, []) if self._previous else None
+            if state is not None and U64.unpack_from(state.result, U64.size)[0] == self._revision + 1:
+                self._oldest = self._revision + 1
+        await self._stream.__aenter__()
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._stream.__aexit__(kind, error, trace)
+
+    def pop(self) -> StreamEvent | None:
+        while not self._ready and self._removed is None and (event := self._stream.pop()) is not None:
+            self._take(event)
+        return self._ready.popleft() if self._ready else None
+
+    async def next(self) -> StreamEvent:
+        while not self._ready:
+            if self._removed is not None:
+                await self._read_removed(self._removed)
+                self._removed = None
+            else:
+                self._take(await self._stream.next())
+        return self._ready.popleft()
+
+    def _take(self, event: StreamEvent) -> None:
+        if event.kind == RANGE_REMOVED:
+            self._removed = event
+        elif event.kind == PROGRESS:
+            self._ready.append(event)
+        elif event.kind == END:
+            self._earlier = EarlierSteps()
+        elif self._wants(event.key):
+            if event.kind in (PUT_PART, REMOVED_PART):
+                self._earlier.change(event.key, _entry(_whole(event.key, event.value)))
+            is_oldest = HEAD.unpack_from(event.value)[0] == self._oldest
+            former = None if event.previous is None or is_oldest else _whole(event.key, event.previous)
+            self._ready.append(event._replace(
+                revision=HEAD.unpack_from(event.value)[0], kind=_KINDS.get(event.kind, event.kind),
+                value=_whole(event.key, event.value), previous=former,
+            ))
+
+    def _wants(self, key: bytes) -> bool:
+        return key.startswith(self._filter) if self._is_prefix else key == self._filter
+
+    def _watched(self, removed: EtcdRange) -> EtcdRange | None:
+        """The part of a range that is watched; None if there is none."""
+        start, end = max(removed.key, self._filter), removed.range_end
+        if not self._wants(start) or len(start) > ETCD_KEY_BYTES_MAX or b"\x00" != end <= start:
+            return None
+        if not self._is_prefix:
+            return removed._replace(key=start, range_end=b"")
+        stem = self._filter.rstrip(b"\xff")
+        if stem:
+            behind = stem[:-1] + bytes((stem[-1] + 1,))
+            end = behind if end == b"\x00" else min(end, behind)
+        return removed._replace(key=start, range_end=end)
+
+    async def _read_removed(self, event: StreamEvent) -> None:
+        """Reads the entries of a removed range that are watched, and adds an event for each."""
+        revision: int = HEAD.unpack_from(event.value)[0]
+        flags = EtcdFlag.UNCOUNTED | (0 if self._previous else EtcdFlag.KEYS_ONLY)
+        asked = removed_range(event.value, flags)
+        gone = event.value[: HEAD.size]
+        found: list[StreamEvent] = []
+        entries = EtcdEntries(self._port, self._ref, self._watched(asked), is_kept=True)
+        listed = [entry async for entry in entries]
+        put = self._earlier.remove(asked)  # Not before the last wait: a cancelled call is repeated.
+        for entry in merge((entry for entry in listed if self._earlier.has_left(entry.key)), put):
+            key = entry.key
+            former = None
+            if self._previous and revision != self._oldest:
+                head = HEAD.pack(entry.mod_revision, entry.create_revision, entry.version, entry.lease)
+                former = _whole(key, head + entry.value)
+            found.append(event._replace(
+                revision=revision, kind=EventKind.REMOVED, key=key, value=_whole(key, gone), previous=former
+            ))
+        self._ready.extend(found)

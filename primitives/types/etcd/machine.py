@@ -1,0 +1,376 @@
+"""The replicated half of etcd key spaces: what etcd's API needs, with the revisions that etcd would have.
+
+``replicated/versions.py`` has the entries and what they were at earlier revisions, ``machine_revisions.py``
+counts the revisions as etcd does, ``machine_transactions.py`` runs the steps of requests, and
+``machine_leases.py`` has the leases. ``wire.py`` encodes what clients send and get.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_ETCD, LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, TOO_LARGE, bad_op, within
+from quorate.primitives.replicated.machine import Context, Machine, Result, View
+from quorate.primitives.types.etcd import machine_alarms as etcd_alarms
+from quorate.primitives.types.etcd import machine_leases as etcd_leases
+from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
+from quorate.primitives.types.etcd import machine_transactions as etcd_transactions
+from quorate.primitives.types.etcd.machine_entries import count_range, read_range
+from quorate.primitives.types.etcd.machine_leases import TTL_S_MAX
+from quorate.primitives.types.etcd.machine_verdicts import Verdicts
+from quorate.primitives.types.etcd.wire import (
+    KEY_BYTES_MAX,
+    MALFORMED,
+    Refused,
+    decode_keys,
+    decode_large,
+    decode_put,
+    decode_range,
+    decode_transaction,
+    encode_outcome,
+    has_put,
+)
+from quorate.primitives.types.etcd.wire import Refusal as Refusal
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PAGE_BYTES_MAX, PAGE_ROWS_MAX, REQUEST_BYTES_MAX
+from quorate.primitives.wire.operations import Body, Bytes, Number, Operation, Operations, Space
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs. The answer to each begins with the present revision, 8
+    bytes."""
+
+    TRANSACT: Final = 1
+    """``[]``, body: a transaction. Answers its outcome."""
+    COMPACT: Final = 2
+    """``[revision]``: what the entries were before that revision can no longer be read."""
+    GRANT: Final = 3
+    """``[lease, ttl]``: a new lease, for so many seconds. 0: the machine chooses the id. Answers it, 8 bytes.
+    CONDITION: the lease exists."""
+    REVOKE: Final = 4
+    """``[lease]``: ends it and removes its entries, many of them in slices. Answers ``kv_leases.WHOLE`` or
+    nothing. CONDITION: it has ended."""
+    RENEW: Final = 5
+    """``[lease…]``. Answers for each its time to live in seconds, 8 bytes; 0: it has ended."""
+    HOLD: Final = 10
+    """``[revision]``: no compaction removes it for ``etcd_revisions.HOLD_MS``."""
+    TRANSACT_LARGE: Final = 11
+    """``[revision]``, body: a large transaction, and verdicts at that revision unless it is 0. Answers like
+    TRANSACT. See ``machine_transactions.py``."""
+    ALARM: Final = 15
+    """``[member, kind, raised]``: raises or disarms an alarm. Answers it, unless there was none to disarm."""
+
+
+class QueryOp:
+    """Queries."""
+
+    RANGE: Final = 1
+    """``[]``, body: a range. Answers the present revision and a page."""
+    COUNT: Final = 2
+    """``[revision]``, body: key and end of a range. Answers the number of its entries, 8 bytes. If they are
+    many, only the first ones are counted, and the key from which to go on follows."""
+    LEASE: Final = 3
+    """``[lease]``: the seconds that it was granted, and those that are left, 8 bytes each. CONDITION: it has
+    ended."""
+    LEASE_KEYS: Final = 4
+    """``[lease, rows]``, body: a key, or an empty one. A page (see ``pages``) of the keys behind it whose
+    entries end with the lease."""
+    LEASES: Final = 5
+    """``[after, rows]``: a page of the leases, whose keys are their ids, 8 bytes."""
+    STATE: Final = 6
+    """``[]``: the present revision, and the oldest that can be read (0: any), 8 bytes each."""
+    AT: Final = 7
+    """``[revision]``: a revision of the Raft group, 8 bytes. A watch that begins there gets all changes after
+    ``revision``."""
+    READ: Final = 8
+    """``[]``, body: a transaction that changes nothing. Answers like TRANSACT."""
+    ALARMS: Final = 15
+    """``[]``: the present revision, and the alarms; see ``machine_alarms.py``."""
+    RANGE_KEPT: Final = 16
+    """Like RANGE, also at a compacted revision that is still kept: see ``machine_revisions.py``."""
+    COUNT_KEPT: Final = 17
+    """The same for COUNT."""
+    AT_KEPT: Final = 18
+    """The same for AT."""
+    READ_LARGE: Final = 19
+    """Like TRANSACT_LARGE, for a transaction that changes nothing."""
+
+
+RENEWED_MAX: Final = 256
+"""The leases of one RENEW."""
+_BAD_OP: Final = bad_op("etcd")
+_SIGNED: Final = struct.Struct(">q")
+_LEASE: Final = Number("lease", INT_MIN, INT_MAX)
+_REVISION: Final = Number("revision")
+_ROWS: Final = Number("rows", 1, PAGE_ROWS_MAX)
+_QUERY_BYTES_MAX: Final = 2 * KEY_BYTES_MAX + 100
+
+
+def _is_lease(number: Any) -> bool:
+    return within(number, INT_MIN, INT_MAX) and number != 0
+
+
+def _transact(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args:
+        return BAD_ARGS
+    if len(body) > REQUEST_BYTES_MAX:
+        return TOO_LARGE
+    alone = decode_put(body)
+    if alone is not None:
+        key, value, lease = alone
+        return Code.OK, etcd_transactions.put_alone(ctx, key, value, lease)
+    return Code.OK, etcd_transactions.transact(ctx, decode_transaction(body))
+
+
+def _transact_large(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    if len(body) > REQUEST_BYTES_MAX:
+        return TOO_LARGE
+    transaction, given = decode_large(body)
+    return Code.OK, etcd_transactions.transact(ctx, transaction, Verdicts(ctx, transaction, args[0], given))
+
+
+def _grant(ctx: Context, args: list[Any]) -> Result:
+    if len(args) != 2 or not within(args[0], INT_MIN, INT_MAX) or not within(args[1], 1, TTL_S_MAX):
+        return BAD_ARGS
+    lease = etcd_leases.grant(ctx, args[0], args[1])
+    if not lease:
+        return CONDITION
+    return Code.OK, U64.pack(etcd_revisions.present(ctx)) + _SIGNED.pack(lease)
+
+
+def _change_leases(ctx: Context, op: int, args: list[Any]) -> Result:
+    if not args or not all(map(_is_lease, args)):
+        return BAD_ARGS
+    if op == Op.RENEW:
+        if len(args) > RENEWED_MAX:
+            return TOO_LARGE
+        answer = b"".join([_SIGNED.pack(etcd_leases.renew(ctx, lease)) for lease in args])
+    elif len(args) != 1:
+        return BAD_ARGS
+    else:
+        revoked = etcd_leases.revoke(ctx, args[0])
+        if revoked is None:
+            return CONDITION
+        answer = revoked
+    return Code.OK, U64.pack(etcd_revisions.present(ctx)) + answer
+
+
+# --- Queries ----------------------------------------------------------------------------------------------
+
+
+def _range(view: View, args: list[Any], body: bytes, is_kept: bool = False) -> Result:
+    if args:
+        return BAD_ARGS
+    asked = decode_range(body)
+    etcd_transactions.check_range(asked)
+    page = read_range(view, asked, etcd_revisions.to_read(view, asked.revision, is_kept=is_kept))
+    return Code.OK, U64.pack(etcd_revisions.present(view)) + page
+
+
+def _count(view: View, args: list[Any], body: bytes, is_kept: bool = False) -> Result:
+    if len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    key, range_end = decode_keys(body, 2)
+    count, after = count_range(view, key, range_end, etcd_revisions.to_read(view, args[0], is_kept=is_kept))
+    return Code.OK, U64.pack(count) + after
+
+
+def _lease(view: View, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not _is_lease(args[0]) or body:
+        return BAD_ARGS
+    found = etcd_leases.times(view, args[0])
+    return CONDITION if found is None else (Code.OK, _SIGNED.pack(found[0]) + _SIGNED.pack(found[1]))
+
+
+def _lease_keys(view: View, args: list[Any], body: bytes) -> Result:
+    if len(args) != 2 or not _is_lease(args[0]) or not within(args[1], 1, PAGE_ROWS_MAX):
+        return BAD_ARGS
+    (after,) = decode_keys(body, 1)
+    return Code.OK, etcd_leases.page_of_keys(view, args[0], after, args[1])
+
+
+def _leases(view: View, args: list[Any], body: bytes) -> Result:
+    if len(args) != 2 or type(args[0]) is not bytes or not within(args[1], 1, PAGE_ROWS_MAX) or body:
+        return BAD_ARGS
+    return Code.OK, encode_page(etcd_leases.ids(view, args[0]), args[1], PAGE_BYTES_MAX)
+
+
+def _state(view: View, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    state = etcd_revisions.of(view)
+    return Code.OK, U64.pack(state.revision) + U64.pack(state.oldest)
+
+
+def _at(view: View, args: list[Any], body: bytes, is_kept: bool = False) -> Result:
+    if len(args) != 1 or not within(args[0], 0, INT_MAX) or body:
+        return BAD_ARGS
+    return Code.OK, U64.pack(etcd_revisions.to_watch(view, args[0], is_kept=is_kept))
+
+
+def _read(view: View, args: list[Any], body: bytes) -> Result:
+    return BAD_ARGS if args else (Code.OK, etcd_transactions.read(view, decode_transaction(body)))
+
+
+def _read_large(view: View, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    transaction, given = decode_large(body)
+    return Code.OK, etcd_transactions.read(view, transaction, Verdicts(view, transaction, args[0], given))
+
+
+_QUERIES: Final[dict[int, Callable[[View, list[Any], bytes], Result]]] = {
+    QueryOp.RANGE: _range, QueryOp.COUNT: _count, QueryOp.LEASE: _lease, QueryOp.LEASE_KEYS: _lease_keys,
+    QueryOp.LEASES: _leases, QueryOp.STATE: _state, QueryOp.AT: _at, QueryOp.READ: _read,
+    QueryOp.RANGE_KEPT: partial(_range, is_kept=True), QueryOp.COUNT_KEPT: partial(_count, is_kept=True),
+    QueryOp.AT_KEPT: partial(_at, is_kept=True), QueryOp.READ_LARGE: _read_large,
+    QueryOp.ALARMS: etcd_alarms.listed,
+}
+
+
+class _Transact(Operation):
+    """TRANSACT takes space only if one of its steps is a put."""
+
+    __slots__ = ()
+
+    def takes_space(self, args: list[Any], body: bytes = b"") -> bool:
+        """See :meth:`Operation.takes_space`."""
+        if not body:
+            return True
+        try:
+            return has_put(decode_large(body)[0] if self.arguments else decode_transaction(body))
+        except (Refused, *MALFORMED):  # The command will be refused.
+            return False
+
+
+class _TransactLarge(_Transact):
+    """Below ``later_level`` it has wrong arguments: so former releases answer any body but TRANSACT's."""
+
+    __slots__ = ()
+
+    def level_of(self, args: list[Any]) -> int:
+        """See :meth:`Operation.level_of`."""
+        return self.later_level
+
+
+class EtcdMachine(Machine):
+    """The replicated half of :class:`Etcd`."""
+
+    TYPE = 39
+    NAME = "etcd"
+    KEEPS_HISTORY = True
+    OPERATIONS = Operations(
+        {
+            Op.TRANSACT: _Transact(
+                "TRANSACT", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX, space=Space.TAKES
+            ),
+            Op.COMPACT: Operation("COMPACT", _REVISION, space=Space.FREES),
+            Op.GRANT: Operation("GRANT", _LEASE, Number("ttl", 1, TTL_S_MAX), space=Space.TAKES),
+            Op.REVOKE: Operation("REVOKE", _LEASE, space=Space.FREES),
+            Op.RENEW: Operation("RENEW", each=(_LEASE,), least=1, most=RENEWED_MAX, space=Space.NEEDED),
+            Op.HOLD: Operation(
+                "HOLD", Number("revision", 1), space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES
+            ),
+            Op.TRANSACT_LARGE: _TransactLarge(
+                "TRANSACT_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
+                space=Space.TAKES, later_level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
+            Op.ALARM: etcd_alarms.SET,
+        },
+        {
+            QueryOp.RANGE: Operation("RANGE", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX),
+            QueryOp.COUNT: Operation("COUNT", _REVISION, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX),
+            QueryOp.LEASE: Operation("LEASE", _LEASE),
+            QueryOp.LEASE_KEYS: Operation(
+                "LEASE_KEYS", _LEASE, _ROWS, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX
+            ),
+            QueryOp.LEASES: Operation("LEASES", Bytes("after", 8, 8, or_none=True), _ROWS),
+            QueryOp.STATE: Operation("STATE"),
+            QueryOp.ALARMS: Operation("ALARMS", level=LEVEL_OF_LARGE_KEY_SPACES),
+            QueryOp.AT: Operation("AT", _REVISION),
+            QueryOp.READ: Operation("READ", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX),
+            QueryOp.RANGE_KEPT: Operation(
+                "RANGE_KEPT", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
+                level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
+            QueryOp.COUNT_KEPT: Operation(
+                "COUNT_KEPT", _REVISION, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
+                level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
+            QueryOp.AT_KEPT: Operation("AT_KEPT", _REVISION, level=LEVEL_OF_LARGE_KEY_SPACES),
+            QueryOp.READ_LARGE: Operation(
+                "READ_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
+                level=LEVEL_OF_LARGE_KEY_SPACES,
+            ),
+        },
+        level=LEVEL_OF_ETCD,
+    )
+
+    def remains(self, view: View) -> bytes:
+        """Where a later key space of the same name begins: programs may still know the present revision."""
+        return etcd_revisions.following(etcd_revisions.present(view))
+
+    def inherit(self, ctx: Context, remains: bytes) -> None:
+        """Begins behind the revisions of a former key space."""
+        etcd_revisions.begin(ctx, int(U64.unpack(remains)[0]))
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        try:
+            etcd_alarms.check(ctx, self.OPERATIONS.commands.get(op), args, body)
+            if op == Op.TRANSACT:
+                return _transact(ctx, args, body)
+            if op == Op.TRANSACT_LARGE:
+                return _transact_large(ctx, args, body)
+            if body:
+                return BAD_ARGS
+            if op == Op.ALARM and ctx.level >= LEVEL_OF_LARGE_KEY_SPACES:
+                return etcd_alarms.change(ctx, args)
+            if op == Op.COMPACT:
+                if len(args) != 1 or not within(args[0], 0, INT_MAX):
+                    return BAD_ARGS
+                etcd_revisions.compact(ctx, args[0])
+                return Code.OK, U64.pack(etcd_revisions.present(ctx))
+            if op == Op.HOLD:
+                if len(args) != 1 or not within(args[0], 1, INT_MAX):
+                    return BAD_ARGS
+                etcd_revisions.hold(ctx, args[0])
+                return Code.OK, U64.pack(etcd_revisions.present(ctx))
+        except Refused as refused:
+            return refused.code, refused.text.encode()
+        except MALFORMED:
+            return BAD_ARGS
+        if op == Op.GRANT:
+            return _grant(ctx, args)
+        return _change_leases(ctx, op, args) if op == Op.REVOKE or op == Op.RENEW else _BAD_OP
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """TRANSACT misses its condition if its checks fail and it has no steps for that case."""
+        is_unmet = op in (Op.TRANSACT, Op.TRANSACT_LARGE) and result[U64.size :] == encode_outcome(False, [])
+        return Code.CONDITION if is_unmet else Code.OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        answer = _QUERIES.get(op)
+        if answer is None:
+            return _BAD_OP
+        try:
+            return answer(view, args, body)
+        except Refused as refused:
+            return refused.code, refused.text.encode()
+        except MALFORMED:
+            return BAD_ARGS
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Ends leases, and removes rows of revisions that clients can no longer read."""
+        if not kv_versions.timer(ctx, payload) and not etcd_revisions.timer(ctx, payload):
+            etcd_leases.timer(ctx, payload)

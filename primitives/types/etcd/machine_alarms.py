@@ -1,0 +1,85 @@
+"""The alarms of etcd key spaces. Operators and their tools raise them to stop writes, and disarm them again.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.replicated.arguments import BAD_ARGS, within
+from quorate.primitives.replicated.machine import Context, Result, View
+from quorate.primitives.replicated.versions import META
+from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
+from quorate.primitives.types.etcd.wire import Refused
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN
+from quorate.primitives.wire.operations import Boolean, Number, Operation, Space
+from quorate.primitives.wire.records import U64
+
+NO_SPACE: Final = 1
+"""Refuses puts and new leases."""
+CORRUPT: Final = 2
+"""Refuses all changes but renewals of leases."""
+ALARMS_MAX: Final = 256
+NO_SPACE_TEXT: Final = "etcdserver: mvcc: database space exceeded"
+CORRUPT_TEXT: Final = "etcdserver: corrupt cluster"
+TOO_MANY_TEXT: Final = "etcdserver: too many requests"
+
+SET: Final = Operation(
+    "ALARM", Number("member", INT_MIN, INT_MAX), Number("kind", NO_SPACE, CORRUPT), Boolean("raised"),
+    space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES,
+)
+_ROW: Final = b"alarms"
+"""The row of ``META`` with all alarms, in the order in which they were raised. There is none without any."""
+_ALARM: Final = struct.Struct(">qB")
+"""The member that an alarm names, and its kind."""
+
+
+def decode_alarms(data: bytes) -> list[tuple[int, int]]:
+    """The member and the kind of each alarm in an answer, behind its revision."""
+    return [(int(member), int(kind)) for member, kind in _ALARM.iter_unpack(data)]
+
+
+def check(ctx: Context, operation: Operation | None, args: list[Any], body: bytes) -> None:
+    """Raises :class:`Refused` if an alarm forbids a command."""
+    if ctx.level < LEVEL_OF_LARGE_KEY_SPACES:
+        return
+    row = ctx.view(META).get(_ROW)
+    if row is None or operation is None or operation.space == Space.NEEDED:
+        return
+    if CORRUPT in [kind for _, kind in decode_alarms(row)]:
+        raise Refused(CORRUPT_TEXT)
+    if operation.takes_space(args, body):
+        raise Refused(NO_SPACE_TEXT)
+
+
+def change(ctx: Context, args: list[Any]) -> Result:
+    """Raises or disarms an alarm. Raises :class:`Refused`."""
+    if len(args) != 3 or not within(args[0], INT_MIN, INT_MAX) or not within(args[1], NO_SPACE, CORRUPT):
+        return BAD_ARGS
+    if type(args[2]) is not bool:
+        return BAD_ARGS
+    meta = ctx.table(META)
+    alarms = decode_alarms(meta.get(_ROW) or b"")
+    alarm = (int(args[0]), int(args[1]))
+    was_raised = alarm in alarms
+    if args[2] and not was_raised:
+        if len(alarms) >= ALARMS_MAX:
+            raise Refused(TOO_MANY_TEXT)
+        alarms.append(alarm)
+    elif was_raised and not args[2]:
+        alarms.remove(alarm)
+    if alarms:
+        meta.put(_ROW, b"".join([_ALARM.pack(member, kind) for member, kind in alarms]))
+    elif was_raised:
+        meta.delete(_ROW)
+    concerned = _ALARM.pack(alarm[0], alarm[1]) if args[2] or was_raised else b""
+    return Code.OK, U64.pack(etcd_revisions.present(ctx)) + concerned
+
+
+def listed(view: View, args: list[Any], body: bytes) -> Result:
+    """Answers the present revision, and all alarms."""
+    if args or body:
+        return BAD_ARGS
+    return Code.OK, U64.pack(etcd_revisions.present(view)) + (view.view(META).get(_ROW) or b"")

@@ -1,0 +1,180 @@
+"""The leases of etcd key spaces: entries that are removed together when their lease ends.
+
+A lease ends when its time to live has passed, in log time, since it was granted or renewed. To renew it sets
+its deadline in its row. The timer stays, and is armed again if it fires before the deadline, or if the
+lease gets a grace (see ``lease_grace``). All entries of a lease are removed at one revision, if they are no
+more than :data:`KEYS_MAX`; the others follow, as many at a time.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.replicated.lease_grace import graced_deadline_ms
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.replicated.versions import ATTACHED, claim, delete, find
+from quorate.primitives.types.etcd import machine_revisions as etcd_revisions
+from quorate.primitives.types.etcd.wire import END, HEAD, REMOVED_PART
+from quorate.primitives.types.kv.machine_leases import revoked
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import PAGE_BYTES_MAX, ROWS_A_COMMAND_MAX
+from quorate.primitives.wire.pages import encode_page
+
+LEASES: Final = 6
+"""By id, 8 bytes: ``_LEASE``, and a byte for each grace since the last renewal."""
+KEYS_MAX: Final = (ROWS_A_COMMAND_MAX - 20) // 4
+"""Entries that a command removes: each touches up to four rows."""
+TTL_S_MAX: Final = 9_000_000_000
+PASSED_MAX: Final = 1000
+"""Entries of removed ranges that a page of a lease's keys passes."""
+
+_ID: Final = struct.Struct(">q")
+_LEASE: Final = struct.Struct(">QQ16s")
+"""Time to live in seconds, deadline in log time, and the handle of the timer. All are 0 once the lease has
+ended, as long as it has entries left."""
+_ENDED: Final = _LEASE.pack(0, 0, bytes(16))
+_LAST: Final = b"\xff" * 8
+_END: Final = b"\x03"
+_REMOVE: Final = b"\x04"
+
+
+def _find(view: View, lease: bytes) -> tuple[int, int, bytes] | None:
+    """The lease's time to live, deadline and timer; None if it has ended."""
+    row = view.view(LEASES).get(lease)
+    if row is None or row == _ENDED:
+        return None
+    ttl_s, deadline_ms, timer = _LEASE.unpack_from(row)
+    return ttl_s, deadline_ms, timer
+
+
+def exists(view: View, number: int) -> bool:
+    """Returns whether the lease has not ended."""
+    return _find(view, _ID.pack(number)) is not None
+
+
+def times(view: View, number: int) -> tuple[int, int] | None:
+    """Returns the seconds that the lease was granted, and those that are left; None if it has ended."""
+    found = _find(view, _ID.pack(number))
+    if found is None:
+        return None
+    ttl_s, deadline_ms, _ = found
+    return ttl_s, min(ttl_s, max(0, deadline_ms - view.log_time_ms) // 1000)
+
+
+def page_of_keys(view: View, number: int, after: bytes, rows_max: int) -> bytes:
+    """Encodes a page of the keys of the lease's entries that follow the key ``after`` (empty: all).
+
+    Entries of a removed range stay attached until timers have moved them. From level 9 on, a page that meets
+    many of them ends early, perhaps without a key, and says that more follow."""
+    lease = _ID.pack(number)
+    found: list[tuple[bytes, bytes]] = []
+    size = passed = 0
+    for at, _ in view.view(ATTACHED).scan(lease + (after + b"\x00" if after else b""), _following(lease)):
+        key = at[8:]
+        if find(view, key) is None:
+            passed += 1
+            if passed > PASSED_MAX and view.level >= LEVEL_OF_LARGE_KEY_SPACES:
+                return b"\x01" + encode_page(found, rows_max, PAGE_BYTES_MAX)[1:]
+            continue
+        found.append((key, b""))
+        size += len(key)
+        if len(found) > rows_max or size > PAGE_BYTES_MAX:
+            break
+    return encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+
+def ids(view: View, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the ids of the leases behind ``after`` (empty: all), 8 bytes each with nothing."""
+    for lease, row in view.view(LEASES).scan(after + b"\x00" if after else b""):
+        if row != _ENDED:
+            yield lease, b""
+
+
+def _following(lease: bytes) -> bytes | None:
+    """What the rows of later leases begin with."""
+    return None if lease == _LAST else (int.from_bytes(lease, "big") + 1).to_bytes(8, "big")
+
+
+def grant(ctx: Context, number: int, ttl_s: int) -> int:
+    """Creates a lease with that id, or with one of its own for 0. Returns the id, or 0 if the lease exists or
+    still has entries."""
+    if not number:
+        number = ctx.revision
+        while ctx.table(LEASES).get(_ID.pack(number)) is not None:
+            number += 1
+    lease = _ID.pack(number)
+    if ctx.table(LEASES).get(lease) is not None:
+        return 0
+    deadline_ms = _deadline_ms(ctx, ttl_s)
+    ctx.table(LEASES).put(lease, _LEASE.pack(ttl_s, deadline_ms, ctx.arm(deadline_ms, _END + lease)))
+    return number
+
+
+def _deadline_ms(ctx: Context, ttl_s: int) -> int:
+    # Log time is rounded down to milliseconds, so one more keeps the lease from ending early.
+    return ctx.log_time_ms + 1000 * ttl_s + 1
+
+
+def renew(ctx: Context, number: int) -> int:
+    """Starts the lease's time to live again, and returns it in seconds; 0 if the lease has ended."""
+    lease = _ID.pack(number)
+    found = _find(ctx, lease)
+    if found is None:
+        return 0
+    ttl_s, _, timer = found
+    ctx.table(LEASES).put(lease, _LEASE.pack(ttl_s, _deadline_ms(ctx, ttl_s), timer))
+    return ttl_s
+
+
+def revoke(ctx: Context, number: int) -> bytes | None:
+    """Ends the lease. Returns what ``kv_leases.revoked`` does, or None if it had ended."""
+    lease = _ID.pack(number)
+    found = _find(ctx, lease)
+    if found is None:
+        return None
+    ctx.disarm(found[2])
+    return revoked(ctx, is_whole=_end(ctx, lease))
+
+
+def _end(ctx: Context, lease: bytes) -> bool:
+    """Removes a slice of the lease's entries, at one revision. Returns whether none is left."""
+    attached = ctx.table(ATTACHED).scan(lease, _following(lease))
+    found = [at[8:] for at, _ in islice(attached, KEYS_MAX + 1)]
+    rows = [(key, row) for key in found[:KEYS_MAX] if (row := claim(ctx, key)) is not None]
+    if rows:
+        gone = HEAD.pack(etcd_revisions.present(ctx) + 1, 0, 0, 0)
+        kind = EventKind.EXPIRED if len(rows) == 1 else REMOVED_PART
+        for key, row in rows:
+            delete(ctx, key, row, kind, gone)
+        if len(rows) > 1:
+            ctx.emit(END, b"", gone)
+        etcd_revisions.advance(ctx)
+    if len(found) > KEYS_MAX:
+        ctx.table(LEASES).put(lease, _ENDED)
+        ctx.arm(0, _REMOVE + lease)
+        return False
+    ctx.table(LEASES).delete(lease)
+    return True
+
+
+def timer(ctx: Context, payload: bytes) -> None:
+    """Handles a timer armed here."""
+    kind, lease = payload[:1], payload[1:]
+    row = ctx.table(LEASES).get(lease)
+    if kind == _REMOVE:
+        _end(ctx, lease)
+    elif row is not None and row != _ENDED:
+        ttl_s, deadline_ms, _ = _LEASE.unpack_from(row)
+        graces = row[_LEASE.size :]
+        if deadline_ms <= ctx.log_time_ms:
+            deadline_ms = graced_deadline_ms(ctx, 1000 * ttl_s, deadline_ms, len(graces))
+            graces += b"\x00"
+        if deadline_ms:
+            handle = ctx.arm(deadline_ms, payload)
+            ctx.table(LEASES).put(lease, _LEASE.pack(ttl_s, deadline_ms, handle) + graces)
+        else:
+            _end(ctx, lease)

@@ -1,0 +1,251 @@
+"""The revisions of etcd key spaces, and those of the Raft group at which they took effect.
+
+A key space begins at revision 1, and each command that changes something adds 1. The group counts other
+records, too. So table ``RUNS`` has, for each *run* of revisions that followed one another in both counts,
+where it ended. The present run has no row yet: it ends with the present revision.
+
+Some revisions are skipped, so that no program sees a number again that meant something else: when the cluster
+was restored from a backup or recovered, and when a key space is created again after its deletion. All before
+then count as compacted.
+
+A read may take many queries, and a compaction must not fail it. So from level 9 on, a compaction refuses new
+reads of earlier revisions at once, but *keeps* their rows and events for :data:`GRACE_MS`. A reader that
+needs longer *holds* its revision.
+"""
+
+from __future__ import annotations
+
+import struct
+from itertools import islice
+from typing import Final, NamedTuple
+
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.replicated.versions import META
+from quorate.primitives.types.etcd.wire import Refusal, Refused
+from quorate.primitives.wire.records import U64
+
+RUNS: Final = 8
+"""By the last revision of a run, 8 bytes: the group's revision at which that one took effect."""
+SKIPPED: Final = 1_000_000_000
+FIRST: Final = 1
+GRACE_MS: Final = 5000
+"""How long a compaction keeps what it will remove, in log time."""
+HOLD_MS: Final = 10_000
+"""How long a hold lasts."""
+
+STATE: Final = b""
+"""The row of ``META`` with ``_PRESENT``. There is none before the first change."""
+_PRESENT: Final = struct.Struct(">QQQ")
+_KEPT: Final = b"kept"
+"""The row of ``META`` while a compaction waits: the oldest revision that is kept, and the compaction's own.
+It is void if that is not the oldest revision any more, as after a restore."""
+_HELD: Final = b"held"
+"""Before a revision, 8 bytes, in ``META``: the log time until which it is held."""
+_TWO: Final = struct.Struct(">QQ")
+_TRIM: Final = b"\x05"
+_REMOVE: Final = b"\x10"
+"""A timer: a compaction has waited. Its revision follows, and that of the group."""
+_RELEASE: Final = b"\x11"
+"""A timer: a hold may have ended. Its revision follows."""
+_SLICE_ROWS: Final = 500
+
+
+class State(NamedTuple):
+    """The revisions that a key space has."""
+
+    revision: int
+    """The present one."""
+    at: int
+    """The group's revision at which it took effect."""
+    oldest: int
+    """The oldest one that can be read; 0: any."""
+
+
+def of(view: View) -> State:
+    """Returns the revisions."""
+    row = view.view(META).get(STATE)
+    if row is None:
+        return State(FIRST, view.primitive.revision, 0)
+    # Its own constructor runs in the interpreter.
+    return tuple.__new__(State, _PRESENT.unpack(row))
+
+
+def present(view: View) -> int:
+    """Returns the present revision."""
+    return of(view).revision
+
+
+def advance(ctx: Context) -> int:
+    """The command has changed something: the next revision begins, and takes effect with it. Returns it."""
+    revision, at, oldest = of(ctx)
+    if ctx.revision != at + 1:
+        ctx.table(RUNS).put(U64.pack(revision), U64.pack(at))
+    ctx.table(META).put(STATE, _PRESENT.pack(revision + 1, ctx.revision, oldest))
+    return revision + 1
+
+
+def _at(view: View, state: State, revision: int) -> int:
+    """The group's revision at which ``revision`` took effect."""
+    end, at = state.revision, state.at
+    if revision != end:
+        run = next(view.view(RUNS).scan(U64.pack(revision)), None)
+        if run is not None:
+            end, at = U64.unpack(run[0])[0], U64.unpack(run[1])[0]
+    return at - (end - revision)
+
+
+def _waiting(view: View, state: State) -> int | None:
+    """The oldest revision that is kept, if a compaction waits."""
+    row = view.view(META).get(_KEPT)
+    if row is None:
+        return None
+    kept, oldest = _TWO.unpack(row)
+    return int(kept) if oldest == state.oldest else None
+
+
+def _kept(view: View, state: State) -> int:
+    """The oldest revision that is kept; 0: all."""
+    kept = _waiting(view, state)
+    return state.oldest if kept is None else kept
+
+
+def to_read(view: View, revision: int, *, is_changed: bool = False, is_kept: bool = False) -> int:
+    """Returns the group's revision at which ``revision`` is to be read; 0: as it is now. ``is_changed``: the
+    command has changed something since the present revision. ``is_kept``: a compacted revision will do while
+    it is kept. Raises :class:`Refused`."""
+    if not revision:
+        return 0
+    state = of(view)
+    if revision > state.revision:
+        raise Refused(Refusal.FUTURE)
+    if revision < state.oldest and (not is_kept or revision < _kept(view, state)):
+        raise Refused(Refusal.COMPACTED)
+    return 0 if revision == state.revision and not is_changed else _at(view, state, revision)
+
+
+def to_watch(view: View, revision: int, *, is_kept: bool = False) -> int:
+    """Returns a revision of the group behind all events of ``revision`` and before all later ones.
+    ``is_kept`` is as for :func:`to_read`. Raises :class:`Refused`."""
+    state = of(view)
+    if revision > state.revision:
+        raise Refused(Refusal.FUTURE)
+    first = (_kept(view, state) if is_kept else state.oldest) or FIRST
+    if revision >= first:
+        return _at(view, state, revision)
+    if revision < first - 1:
+        raise Refused(Refusal.COMPACTED)
+    # The changes of the oldest revision are still known.
+    return max(_at(view, state, first) - 1, view.primitive.revision)
+
+
+def since(view: View, revision: int) -> int | None:
+    """Returns the group's revision at which ``revision`` took effect; None unless it is kept."""
+    state = of(view)
+    return _at(view, state, revision) if _kept(view, state) <= revision <= state.revision else None
+
+
+def compact(ctx: Context, revision: int) -> None:
+    """Removes what the entries were before ``revision``, in slices. Watches may still begin with its changes.
+    Raises :class:`Refused`."""
+    state = of(ctx)
+    if revision > state.revision:
+        raise Refused(Refusal.FUTURE)
+    if not revision and not state.oldest:
+        return
+    if revision < state.oldest:
+        raise Refused(Refusal.COMPACTED)
+    at = _at(ctx, state, revision)
+    # Nothing was removed yet if the oldest revision is the one with which a restored cluster went on.
+    if revision == state.oldest and (at <= kv_versions.compacted(ctx) or _waiting(ctx, state) is not None):
+        raise Refused(Refusal.COMPACTED)
+    ctx.table(META).put(STATE, _PRESENT.pack(state.revision, state.at, revision))
+    if ctx.level >= LEVEL_OF_LARGE_KEY_SPACES:
+        ctx.table(META).put(_KEPT, _TWO.pack(_kept(ctx, state), revision))
+        ctx.arm(ctx.log_time_ms + GRACE_MS, _REMOVE + _TWO.pack(revision, at))
+    else:
+        kv_versions.compact(ctx, at, keeps_events=True)
+        _trim(ctx, revision)
+
+
+def _remove(ctx: Context, revision: int, at: int) -> None:
+    """Begins to remove what a compaction has kept, unless an earlier revision is held."""
+    meta, state = ctx.table(META), of(ctx)
+    held = next(meta.scan(_HELD, _HELD + U64.pack(revision)), None)
+    if held is not None:
+        # A hold that is due ends by its own timer, which was armed before this one.
+        ctx.arm(max(int(U64.unpack(held[1])[0]), ctx.log_time_ms), _REMOVE + _TWO.pack(revision, at))
+        return
+    kept = max(revision, _kept(ctx, state))
+    if kept < state.oldest:
+        meta.put(_KEPT, _TWO.pack(kept, state.oldest))
+    else:
+        meta.delete(_KEPT)
+    kv_versions.compact(ctx, at, keeps_events=True)
+    _trim(ctx, kept)
+
+
+def hold(ctx: Context, revision: int) -> None:
+    """Keeps ``revision`` and all later ones for :data:`HOLD_MS`, whatever is compacted. Raises
+    :class:`Refused`."""
+    to_read(ctx, revision, is_kept=True)
+    until_ms = ctx.log_time_ms + HOLD_MS
+    ctx.table(META).put(_HELD + U64.pack(revision), U64.pack(until_ms))
+    ctx.arm(until_ms, _RELEASE + U64.pack(revision))
+
+
+def _release(ctx: Context, revision: bytes) -> None:
+    """Ends a hold, unless it was renewed."""
+    row = ctx.table(META).get(_HELD + revision)
+    if row is not None and U64.unpack(row)[0] <= ctx.log_time_ms:
+        ctx.table(META).delete(_HELD + revision)
+
+
+def _trim(ctx: Context, oldest: int) -> None:
+    """Removes a slice of the runs that ended before the oldest revision."""
+    runs = ctx.table(RUNS)
+    rows = list(islice(runs.scan(b"", U64.pack(oldest)), _SLICE_ROWS))
+    for end, _ in rows:
+        runs.delete(end)
+    if len(rows) == _SLICE_ROWS:
+        ctx.arm(0, _TRIM)
+
+
+def timer(ctx: Context, payload: bytes) -> bool:
+    """Handles a timer armed here. Returns False if it is another one."""
+    kind = payload[:1]
+    if payload == _TRIM:
+        _trim(ctx, _kept(ctx, of(ctx)))
+    elif kind == _REMOVE:
+        revision, at = _TWO.unpack_from(payload, 1)
+        _remove(ctx, revision, at)
+    elif kind == _RELEASE:
+        _release(ctx, payload[1:])
+    else:
+        return False
+    return True
+
+
+def following(revision: int) -> bytes:
+    """What a key space whose last revision is ``revision`` leaves to a later one of its name: where that
+    begins."""
+    return U64.pack(revision + SKIPPED)
+
+
+def raised(remains: bytes, skipped: int) -> bytes:
+    """Returns what :func:`following` did, for a cluster that has lost revisions."""
+    return U64.pack(U64.unpack(remains)[0] + SKIPPED)
+
+
+def begin(ctx: Context, revision: int) -> None:
+    """Begins with ``revision`` instead of the first one."""
+    if revision > present(ctx):
+        ctx.table(META).put(STATE, _PRESENT.pack(revision, ctx.revision, revision))
+
+
+def restored(row: bytes | None, at: int) -> bytes:
+    """Returns the row ``STATE`` of a cluster that has lost revisions. ``at``: the group's revision from which
+    it goes on."""
+    revision = (FIRST if row is None else int(_PRESENT.unpack(row)[0])) + SKIPPED
+    return _PRESENT.pack(revision, at, revision)

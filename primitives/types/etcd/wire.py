@@ -1,0 +1,535 @@
+"""What clients ask of etcd key spaces and what they are told, as plain values and as bytes.
+
+All that a request says about keys is in the body of its command or query, since arguments are small. Integers
+are big-endian, and bytes have their length before them (4 bytes). ``docs/protocol.md`` has the forms.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code
+from quorate.primitives.public import publish
+from quorate.primitives.wire.records import U32, U64
+
+KEY_BYTES_MAX: Final = 60_000
+WIDTH_MAX: Final = 128
+"""Checks, steps if they hold, and steps if not, of a transaction. Those that it contains have what is left of
+it."""
+STEPS_MAX: Final = 1024
+"""Checks and steps of a transaction, with all that it contains."""
+LARGE_WIDTH_MAX: Final = 4096
+LARGE_STEPS_MAX: Final = 3 * LARGE_WIDTH_MAX
+"""The same two limits for a large transaction."""
+CLEANING: Final = "the entries of ranges that were removed just now are still being cleaned up"
+"""Why a transaction is refused for the moment."""
+MANY: Final = (1 << 64) - 1
+"""In place of the number of removed entries: they were too many to count at once. Who wants to know counts
+them at the revision before."""
+
+HEAD: Final = struct.Struct(">QQQq")
+"""An entry's numbers: mod revision, create revision, version and lease. The event of a removal has only the
+first one, and zeros."""
+
+PUT_PART: Final = 17
+"""The kind of an event: the key has a new value, and other changes may have the same revision. An event of
+the kind ``END`` follows the last of them."""
+REMOVED_PART: Final = 18
+"""The same for a key that was removed."""
+END: Final = 19
+
+_TRANSACTION: Final = struct.Struct(">HHH")
+_CHECK: Final = struct.Struct(">BBqI")
+_PUT: Final = struct.Struct(">BqI")
+_ONE_PUT: Final = _TRANSACTION.pack(0, 1, 0) + b"\x01\x00"
+"""What a transaction begins with that is a single put without flags. Lease, key and value follow."""
+_PUT_REST: Final = struct.Struct(">qI")
+_PUT_KEY_AT: Final = 20
+_DELETE: Final = struct.Struct(">BI")
+_RANGE: Final = struct.Struct(">BQIQQQQI")
+_OUTCOME: Final = struct.Struct(">BH")
+PAGE: Final = struct.Struct(">QB")
+"""The head of a page: how many entries the range has, and a sum of :class:`More`."""
+
+
+class Refusal:
+    """Why requests are refused, in etcd's own words: programs compare them."""
+
+    EMPTY_KEY: Final = "etcdserver: key is not provided"
+    KEY_NOT_FOUND: Final = "etcdserver: key not found"
+    VALUE_PROVIDED: Final = "etcdserver: value is provided"
+    LEASE_PROVIDED: Final = "etcdserver: lease is provided"
+    TOO_MANY_STEPS: Final = "etcdserver: too many operations in txn request"
+    DUPLICATE_KEY: Final = "etcdserver: duplicate key given in txn request"
+    COMPACTED: Final = "etcdserver: mvcc: required revision has been compacted"
+    FUTURE: Final = "etcdserver: mvcc: required revision is a future revision"
+    LEASE_NOT_FOUND: Final = "etcdserver: requested lease not found"
+    LEASE_EXISTS: Final = "etcdserver: lease already exists"
+    TTL_TOO_LARGE: Final = "etcdserver: too large lease TTL"
+    TOO_LARGE: Final = "etcdserver: request is too large"
+
+
+class Refused(Exception):
+    """A request is refused, and nothing of it takes effect."""
+
+    def __init__(self, text: str, code: int = Code.REFUSED) -> None:
+        super().__init__(text)
+        self.text: Final = text
+        self.code: Final = code
+
+
+# --- Plain values -----------------------------------------------------------------------------------------
+
+
+class EtcdTarget:
+    """What a check compares."""
+
+    VERSION: Final = 0
+    CREATE: Final = 1
+    MOD: Final = 2
+    VALUE: Final = 3
+    LEASE: Final = 4
+
+
+class EtcdRelation:
+    """How a check compares what the entry has with what is given."""
+
+    EQUAL: Final = 0
+    GREATER: Final = 1
+    LESS: Final = 2
+    NOT_EQUAL: Final = 3
+
+
+class EtcdFlag:
+    """Options of steps, to be added up."""
+
+    PREVIOUS: Final = 1
+    """Of puts and deletes: return the entry as it was before."""
+    KEEP_VALUE: Final = 2
+    """Of puts: the entry keeps its value."""
+    KEEP_LEASE: Final = 4
+    """Of puts: the entry keeps its lease."""
+    KEYS_ONLY: Final = 1
+    """Of ranges: without values."""
+    COUNT_ONLY: Final = 2
+    """Of ranges: only the number of entries."""
+    REVERSE: Final = 4
+    """Of ranges: begin with the last key."""
+    UNCOUNTED: Final = 8
+    """Of ranges: do not count the entries behind those that are returned, which takes time."""
+
+
+class EtcdEntry(NamedTuple):
+    """An entry."""
+
+    key: bytes
+    value: bytes
+    mod_revision: int
+    """The revision of the last change."""
+    create_revision: int
+    """The revision at which the key was created."""
+    version: int
+    """The number of changes since then, from 1 on."""
+    lease: int
+    """The id of the lease with which the entry ends; 0: none."""
+
+
+class EtcdCheck(NamedTuple):
+    """A condition of a transaction: ``target`` (:class:`EtcdTarget`) of the entry is related
+    (:class:`EtcdRelation`) to ``number`` or, for VALUE, to ``value``. A missing entry has 0 everywhere, and
+    fails each check of its value. With ``range_end`` all entries of the range must hold."""
+
+    key: bytes
+    target: int
+    relation: int
+    number: int = 0
+    value: bytes = b""
+    range_end: bytes = b""
+
+
+class EtcdPut(NamedTuple):
+    """Sets an entry."""
+
+    key: bytes
+    value: bytes = b""
+    lease: int = 0
+    flags: int = 0
+    """See :class:`EtcdFlag`."""
+
+
+class EtcdDelete(NamedTuple):
+    """Removes an entry, or a range of them."""
+
+    key: bytes
+    range_end: bytes = b""
+    """Empty: only ``key``; ``b"\\0"``: to the last key; otherwise the range ends before this key."""
+    flags: int = 0
+
+
+class EtcdRange(NamedTuple):
+    """Reads an entry, or a range of them. Filters of 0 let everything pass."""
+
+    key: bytes
+    range_end: bytes = b""
+    """As in :class:`EtcdDelete`."""
+    revision: int = 0
+    """Read as it was at that revision; 0: now."""
+    limit: int = 0
+    """The most entries to return; 0: all."""
+    flags: int = 0
+    min_mod: int = 0
+    max_mod: int = 0
+    min_create: int = 0
+    max_create: int = 0
+
+
+class EtcdTransaction(NamedTuple):
+    """Steps that run at one moment: those of ``then`` if all checks hold, and those of ``otherwise`` if not.
+    The checks of a transaction within another one are judged before the first step of all runs."""
+
+    checks: tuple[EtcdCheck, ...] = ()
+    then: tuple[Any, ...] = ()
+    """:class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`."""
+    otherwise: tuple[Any, ...] = ()
+
+
+class More:
+    """What the answer to a range does not say."""
+
+    FOLLOWS: Final = 1
+    """Further entries follow behind the last one, or may follow."""
+    UNCOUNTED: Final = 2
+    """There are more entries than the page says."""
+    MARKED: Final = 4
+    """The last entry is none: it only has the key behind which to go on."""
+
+
+class EtcdPage(NamedTuple):
+    """Entries of a range, in the order of their keys or backwards."""
+
+    entries: tuple[EtcdEntry, ...]
+    total: int
+    """The entries of the whole range, whatever its limit and filters are."""
+    is_counted: bool
+    """False: there are more than ``total``, which :attr:`EtcdFlag.UNCOUNTED` permits."""
+    after: bytes
+    """The key behind which to go on reading, if the limit has kept entries out; empty: nothing follows."""
+
+
+class EtcdDeleted(NamedTuple):
+    """What a delete has removed."""
+
+    deleted: int
+    """How many entries it has removed."""
+    entries: tuple[EtcdEntry, ...]
+    """With :attr:`EtcdFlag.PREVIOUS`."""
+
+
+class EtcdOutcome(NamedTuple):
+    """What a transaction did."""
+
+    held: bool
+    """Whether all checks held."""
+    results: tuple[Any, ...]
+    """For each step that ran: the previous :class:`EtcdEntry` or None, :class:`EtcdDeleted`,
+    :class:`EtcdPage` or :class:`EtcdOutcome`."""
+
+
+# --- Requests ---------------------------------------------------------------------------------------------
+
+
+class _Kind:
+    PUT: Final = 1
+    DELETE: Final = 2
+    RANGE: Final = 3
+    TRANSACTION: Final = 4
+
+
+def encode_transaction(transaction: EtcdTransaction) -> bytes:
+    """Encodes a transaction. Raises struct.error for numbers that do not fit, and TypeError for what is no
+    step."""
+    parts: list[bytes] = []
+    _add_transaction(parts, transaction)
+    return b"".join(parts)
+
+
+def encode_put(key: bytes, value: bytes, lease: int) -> bytes:
+    """Encodes the transaction that only sets an entry, as most do. Raises struct.error like the others."""
+    rest = _PUT_REST.pack(lease, len(key))
+    return b"".join((_ONE_PUT, rest, key, U32.pack(len(value)), value))
+
+
+def _add_transaction(parts: list[bytes], transaction: EtcdTransaction) -> None:
+    checks, then, otherwise = transaction
+    parts.append(_TRANSACTION.pack(len(checks), len(then), len(otherwise)))
+    for check in checks:
+        parts += (
+            _CHECK.pack(check.target, check.relation, check.number, len(check.key)), check.key,
+            U32.pack(len(check.range_end)), check.range_end, U32.pack(len(check.value)), check.value,
+        )
+    for steps in (then, otherwise):
+        for step in steps:
+            _add_step(parts, step)
+
+
+def _add_step(parts: list[bytes], step: Any) -> None:
+    if isinstance(step, EtcdPut):
+        head = b"\x01" + _PUT.pack(step.flags, step.lease, len(step.key))
+        parts += (head, step.key, U32.pack(len(step.value)), step.value)
+    elif isinstance(step, EtcdDelete):
+        head = b"\x02" + _DELETE.pack(step.flags, len(step.key))
+        parts += (head, step.key, U32.pack(len(step.range_end)), step.range_end)
+    elif isinstance(step, EtcdRange):
+        parts += (b"\x03", encode_range(step))
+    elif isinstance(step, EtcdTransaction):
+        parts.append(b"\x04")
+        _add_transaction(parts, step)
+    else:
+        raise TypeError(f"a step is an EtcdPut, EtcdDelete, EtcdRange or EtcdTransaction, not {step!r}")
+
+
+def encode_range(asked: EtcdRange) -> bytes:
+    """Encodes a range. Raises struct.error for numbers that do not fit."""
+    head = _RANGE.pack(
+        asked.flags, asked.revision, asked.limit, asked.min_mod, asked.max_mod, asked.min_create,
+        asked.max_create, len(asked.key),
+    )
+    return b"".join((head, asked.key, U32.pack(len(asked.range_end)), asked.range_end))
+
+
+def encode_keys(*keys: bytes) -> bytes:
+    """Encodes the body of a query that names keys."""
+    return b"".join([U32.pack(len(key)) + key for key in keys])
+
+
+class _Reader:
+    """Reads a request from its start to its end. Raises ValueError or struct.error if it is malformed.
+
+    It makes named tuples by ``tuple.__new__``: their own constructors run in the interpreter and would take
+    most of the time."""
+
+    __slots__ = ("at", "data", "left")
+
+    def __init__(self, data: bytes) -> None:
+        self.data: Final = data
+        self.at = 0
+        self.left = STEPS_MAX
+
+    def key(self, size: int) -> bytes:
+        """The next bytes, which have that length."""
+        start = self.at
+        end = self.at = start + size
+        if end > len(self.data):
+            raise ValueError("a request is cut short")
+        return self.data[start:end]
+
+    def sized(self) -> bytes:
+        """The next bytes, behind their length."""
+        (size,) = U32.unpack_from(self.data, self.at)
+        self.at += 4
+        return self.key(size)
+
+    def transaction(self, depth: int) -> EtcdTransaction:
+        """The next transaction."""
+        checks, then, otherwise = _TRANSACTION.unpack_from(self.data, self.at)
+        self.at += _TRANSACTION.size
+        self.left -= checks + then + otherwise
+        if self.left < 0 or depth == 0:
+            raise Refused(Refusal.TOO_MANY_STEPS)
+        made: EtcdTransaction = tuple.__new__(EtcdTransaction, (
+            tuple([self.check() for _ in range(checks)]) if checks else (),
+            tuple([self.step(depth) for _ in range(then)]) if then else (),
+            tuple([self.step(depth) for _ in range(otherwise)]) if otherwise else (),
+        ))
+        return made
+
+    def check(self) -> EtcdCheck:
+        """The next check."""
+        target, relation, number, size = _CHECK.unpack_from(self.data, self.at)
+        self.at += _CHECK.size
+        if target > EtcdTarget.LEASE or relation > EtcdRelation.NOT_EQUAL:
+            raise ValueError("not a check")
+        key, range_end = self.key(size), self.sized()
+        made: EtcdCheck = tuple.__new__(EtcdCheck, (key, target, relation, number, self.sized(), range_end))
+        return made
+
+    def step(self, depth: int) -> Any:
+        """The next step."""
+        kind = self.data[self.at]  # An index beyond the end is a malformed request, too.
+        self.at += 1
+        if kind == _Kind.PUT:
+            flags, lease, size = _PUT.unpack_from(self.data, self.at)
+            self.at += _PUT.size
+            key = self.key(size)
+            return tuple.__new__(EtcdPut, (key, self.sized(), lease, flags))
+        if kind == _Kind.RANGE:
+            return self.range()
+        if kind == _Kind.TRANSACTION:
+            return self.transaction(depth - 1)
+        if kind != _Kind.DELETE:
+            raise ValueError("not a step")
+        flags, size = _DELETE.unpack_from(self.data, self.at)
+        self.at += _DELETE.size
+        key = self.key(size)
+        return EtcdDelete(key, self.sized(), flags)
+
+    def range(self) -> EtcdRange:
+        """The next range."""
+        flags, revision, limit, mod, mod_max, create, create_max, size = _RANGE.unpack_from(
+            self.data, self.at
+        )
+        self.at += _RANGE.size
+        key = self.key(size)
+        made: EtcdRange = tuple.__new__(
+            EtcdRange, (key, self.sized(), revision, limit, flags, mod, mod_max, create, create_max)
+        )
+        return made
+
+    def end(self) -> None:
+        """Raises ValueError if something follows."""
+        if self.at != len(self.data):
+            raise ValueError("something follows a request")
+
+
+MALFORMED: Final = (ValueError, IndexError, struct.error)
+"""What the functions that decode requests raise, besides :class:`Refused`."""
+
+
+def decode_transaction(data: bytes) -> EtcdTransaction:
+    """Decodes a transaction. Raises one of :data:`MALFORMED`, or :class:`Refused`."""
+    reader = _Reader(data)
+    transaction = reader.transaction(WIDTH_MAX)
+    reader.end()
+    return transaction
+
+
+def decode_large(data: bytes) -> tuple[EtcdTransaction, list[bytes]]:
+    """Decodes a large transaction and the verdicts behind it. Raises like :func:`decode_transaction`."""
+    reader = _Reader(data)
+    reader.left = LARGE_STEPS_MAX
+    transaction = reader.transaction(WIDTH_MAX)
+    verdicts: list[bytes] = []
+    while reader.at < len(data) and len(verdicts) < LARGE_STEPS_MAX:
+        verdicts.append(reader.sized())
+    reader.end()
+    return transaction, verdicts
+
+
+def decode_put(data: bytes) -> tuple[bytes, bytes, int] | None:
+    """Returns key, value and lease of a transaction that is a single put without flags, as most are; None for
+    any other, and for a malformed one."""
+    if data[:8] != _ONE_PUT or len(data) < _PUT_KEY_AT:
+        return None
+    lease, size = _PUT_REST.unpack_from(data, 8)
+    value_at = _PUT_KEY_AT + size + 4
+    if len(data) < value_at or U32.unpack_from(data, value_at - 4)[0] != len(data) - value_at:
+        return None
+    return data[_PUT_KEY_AT : value_at - 4], data[value_at:], lease
+
+
+def has_put(transaction: EtcdTransaction) -> bool:
+    """Returns whether a step of the transaction may set an entry."""
+    return any(
+        isinstance(step, EtcdPut) or (isinstance(step, EtcdTransaction) and has_put(step))
+        for steps in (transaction.then, transaction.otherwise) for step in steps
+    )
+
+
+def decode_range(data: bytes) -> EtcdRange:
+    """Decodes a range. Raises one of :data:`MALFORMED`."""
+    reader = _Reader(data)
+    asked = reader.range()
+    reader.end()
+    return asked
+
+
+def decode_keys(data: bytes, count: int) -> list[bytes]:
+    """Decodes what :func:`encode_keys` made of ``count`` keys. Raises one of :data:`MALFORMED`."""
+    reader = _Reader(data)
+    keys = [reader.sized() for _ in range(count)]
+    reader.end()
+    return keys
+
+
+# --- Answers ----------------------------------------------------------------------------------------------
+
+
+def decode_entries(data: bytes, at: int = 0) -> tuple[EtcdEntry, ...]:
+    """Decodes the entries from ``at`` to the end: each has ``HEAD``, key and value."""
+    entries: list[EtcdEntry] = []
+    end = len(data)
+    while at < end:
+        mod, create, version, lease = HEAD.unpack_from(data, at)
+        key_at = at + HEAD.size + 4
+        value_at = key_at + U32.unpack_from(data, key_at - 4)[0] + 4
+        at = value_at + U32.unpack_from(data, value_at - 4)[0]
+        entries.append(
+            EtcdEntry(data[key_at : value_at - 4], data[value_at:at], mod, create, version, lease)
+        )
+    return tuple(entries)
+
+
+def decode_page(data: bytes, at: int = 0) -> EtcdPage:
+    """Decodes a page from ``at`` to the end."""
+    count, more = PAGE.unpack_from(data, at)
+    entries = decode_entries(data, at + PAGE.size)
+    after = entries[-1].key if entries and more & More.FOLLOWS else b""
+    if more & More.MARKED:
+        entries = entries[:-1]
+    return EtcdPage(entries, count, not more & More.UNCOUNTED, after)
+
+
+def decode_outcome(transaction: EtcdTransaction, data: bytes, at: int = 0) -> EtcdOutcome:
+    """Decodes the outcome of a transaction, from ``at`` on."""
+    held, count = _OUTCOME.unpack_from(data, at)
+    at += _OUTCOME.size
+    results: list[Any] = []
+    for step in transaction.then if held else transaction.otherwise:
+        start = at + 4
+        at = start + U32.unpack_from(data, at)[0]
+        results.append(_decode_result(step, data[start:at]))
+    if len(results) != count:
+        raise ValueError("the outcome of another transaction")
+    return EtcdOutcome(bool(held), tuple(results))
+
+
+def _decode_result(step: Any, data: bytes) -> Any:
+    if isinstance(step, EtcdPut):
+        return decode_entries(data)[0] if data else None
+    if isinstance(step, EtcdDelete):
+        return EtcdDeleted(int(U64.unpack_from(data)[0]), decode_entries(data, U64.size))
+    return decode_page(data) if isinstance(step, EtcdRange) else decode_outcome(step, data)
+
+
+def encode_outcome(held: bool, results: list[bytes]) -> bytes:
+    """Encodes the outcome of a transaction from the results of its steps."""
+    parts = [_OUTCOME.pack(held, len(results))]
+    for result in results:
+        parts += (U32.pack(len(result)), result)
+    return b"".join(parts)
+
+
+def has_changed(result: Any) -> bool:
+    """Whether a step with this result has changed something."""
+    if isinstance(result, EtcdOutcome):
+        return any(has_changed(one) for one in result.results)
+    return result.deleted > 0 if isinstance(result, EtcdDeleted) else not isinstance(result, EtcdPage)
+
+
+def rest_of(asked: EtcdRange, page: EtcdPage, revision: int) -> EtcdRange | None:
+    """The range behind a page, to be read at the revision that the first page showed; None: nothing follows,
+    or its limit is reached."""
+    left = asked.limit - len(page.entries)
+    if not page.after or (asked.limit and left <= 0):
+        return None
+    rest = asked._replace(revision=revision, limit=max(0, left), flags=asked.flags | EtcdFlag.UNCOUNTED)
+    if asked.flags & EtcdFlag.REVERSE:
+        return rest._replace(range_end=page.after)
+    return rest._replace(key=page.after + b"\x00")
+
+
+publish(
+    EtcdCheck, EtcdDelete, EtcdDeleted, EtcdEntry, EtcdFlag, EtcdOutcome, EtcdPage, EtcdPut, EtcdRange,
+    EtcdRelation, EtcdTarget, EtcdTransaction,
+)

@@ -1,0 +1,350 @@
+"""Groups of clients, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, Deleted, QuorateError, SessionLost, TooLarge
+from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, together
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.group.machine import (
+    DATA_BYTES_MAX,
+    JOINED,
+    LEFT,
+    LOST,
+    RECEIVED,
+    SHOWN,
+    UPDATED,
+    GroupMachine,
+    Op,
+    QueryOp,
+    acknowledged,
+)
+from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64, Answer
+from quorate.primitives.wire.together import shown_name
+
+SENDS_MAX: Final = 200
+"""Messages of one :meth:`Group.send_all` that wait at the same time."""
+
+
+class MembershipEnded(QuorateError):
+    """This membership has ended: its client left, or the group was deleted. Join again."""
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A member of a group."""
+
+    id: Any
+    """Chosen by the client that joined."""
+    metadata: Any
+    """What the client said about itself, such as its address."""
+    session: int
+    """The number of the client's session in the Raft group. ``quorate session ls`` shows it."""
+    token: int
+    """The fencing token of the membership."""
+    is_lost: bool = False
+    """Whether the client's session has ended. The member may come back within its grace period."""
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """A message that a member received. Pass it to :meth:`Membership.acknowledge`."""
+
+    number: int
+    """Identifies the message. It is the same when another member gets the message later."""
+    value: Any
+    """What was sent."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """The acknowledgement of a message."""
+
+    id: Any
+    """The id of the member that acknowledged it."""
+    value: Any
+    """The member's reply, None unless it gave one."""
+
+
+def _member(content: bytes) -> Member:
+    _revision, token, session, is_lost, length = SHOWN.unpack_from(content)
+    at = SHOWN.size + length
+    return Member(read_key(content[SHOWN.size : at]), read_value(content[at:]), session, token, is_lost)
+
+
+def _listed(id: bytes, content: bytes) -> tuple[Member, int]:
+    return _member(content), int(U64.unpack_from(content)[0])
+
+
+def _encode(value: Value, what: str) -> bytes:
+    """Raises TypeError or TooLarge."""
+    encoded = encode_value(value)
+    if len(encoded) > DATA_BYTES_MAX:
+        raise TooLarge(f"{what} of {len(encoded)} bytes; at most {DATA_BYTES_MAX} are allowed")
+    return encoded
+
+
+class Membership(Held):
+    """The membership of this client, until it leaves or loses its lease.
+
+    ``async with membership:`` runs a block and then leaves the group. If the lease is lost, the block is
+    cancelled and SessionLost raised. A membership can be entered once.
+    """
+
+    WHAT = "the membership in"
+
+    __slots__ = ("id",)
+
+    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, id: Key) -> None:
+        super().__init__(port, ref, token, lease)
+        self.id: Final = id
+        """The member's id."""
+
+    async def leave(self) -> bool:
+        """Leaves the group at once, without a grace period; the same as :meth:`release`. Messages that wait
+        for this member are not delivered."""
+        return await self.release()
+
+    async def _send_release(self) -> Answer:
+        return await self._port.command(self._ref, Op.LEAVE, [self.token], carry_on=True)
+
+    async def update(self, metadata: Value) -> None:
+        """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
+        :meth:`leave`, as the methods below do."""
+        encoded = _encode(metadata, "metadata")
+        self._check(await self._port.command(self._ref, Op.UPDATE, [self.token], encoded))
+
+    async def receive(self) -> Message:
+        """Waits for the next message to this member or to any, and returns it.
+
+        Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes
+        to another one, and a message to this member waits until it comes back within its grace period. So a
+        message may be handled twice. A cancelled call leaves the message to the next one.
+        """
+        answer = self._check(await self._port.command(self._ref, Op.RECEIVE, [self.token], deferred=True))
+        _token, number = RECEIVED.unpack_from(answer.result)
+        return Message(number, read_value(answer.result[RECEIVED.size :]))
+
+    def messages(self) -> AsyncIterator[Message]:
+        """Iterates over the messages as :meth:`receive` returns them, with ``async for``. Ends when the
+        client leaves. It needs no closing."""
+        return _Messages(self)
+
+    async def acknowledge(self, message: Message, reply: Value = None) -> bool:
+        """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
+        sender no longer waits."""
+        encoded = _encode(reply, "a reply")
+        args = [self.token, message.number]
+        return (await self._port.command(self._ref, Op.ACKNOWLEDGE, args, encoded)).code == Code.OK
+
+    def _check(self, answer: Answer) -> Answer:
+        if answer.code != Code.OK:
+            if self.lost:
+                raise SessionLost(f"the lease under which {self.id!r} was a member is lost; join again")
+            raise MembershipEnded(
+                f"{self.id!r} is no member of {shown_name(self._ref.name)} any more; join again"
+            )
+        return answer
+
+
+class _Messages(Taking):
+    """The messages to a member. Unlike a generator, it can be left at any time."""
+
+    __slots__ = ("_membership",)
+
+    MAY_WAIT: Final = False
+    """Blocking clients receive no message in advance, since no other member would get it."""
+
+    def __init__(self, membership: Membership) -> None:
+        self._membership: Final = membership
+
+    def __aiter__(self) -> _Messages:
+        return self
+
+    async def __anext__(self) -> Message:
+        try:
+            return await self._membership.receive()
+        except MembershipEnded:
+            raise StopAsyncIteration from None
+
+
+class Group(WatchedHandle):
+    """A group of clients that know each other: for service discovery, and for work among peers.
+
+    ``async with await client.group("web").join("web-1", {"port": 80}) as membership:`` is a member for a
+    block. All clients see the members and their metadata, and :meth:`watch` reports who joins and leaves. If
+    a client dies or cannot reach the cluster, the others see its member leave within its session timeout.
+
+    Members receive messages and acknowledge them: :meth:`send` to one, :meth:`send_any`, :meth:`send_all`.
+    Senders need not be members.
+
+    These are groups of your programs. A *Raft group* is something else: nodes that replicate a part of all
+    data. On the command line, this type is ``quorate client-group``, and ``quorate group`` is about Raft
+    groups.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            group = client.group("documented web servers")
+            async with await group.join("web-1", {"port": 8080}) as membership:
+                member = await group.member("web-1")
+                assert (member.metadata, member.token) == ({"port": 8080}, membership.token)
+                await membership.update({"port": 8081})
+                assert [(one.id, one.metadata["port"]) async for one in group] == [("web-1", 8081)]
+            assert await group.member("web-1") is None
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = GroupMachine.TYPE
+    NAME = GroupMachine.NAME
+    EVENTS = EventShape(
+        value=_member, key=read_key, kinds={JOINED: "joined", UPDATED: "updated", LOST: "lost", LEFT: "left"},
+        page=QueryOp.PAGE, row=_listed,
+    )
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+
+    async def join(self, id: Key, metadata: Value = None, *, grace: float | None = None) -> Membership:
+        """Joins the group and returns the membership, which is held until it is released or its lease is
+        lost.
+
+        ``id`` names the member, and ``metadata`` is a value of at most 64 KiB that all clients see. If
+        another client is the member ``id``, the call waits until that one leaves. So a program that was
+        killed can be restarted with its id at once, and joins when its former session has ended.
+
+        ``grace``: if the lease is lost, the member stays in the group for this many seconds, marked as lost.
+        If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
+        once.
+
+        A cancelled call leaves no member behind, which may take up to a second.
+        """
+        not_in_transactions(self._port, "it may wait for the id: use try_join()")
+        encoded, key, grace_ms = _encode(metadata, "metadata"), encode_key(id), to_ttl_ms(grace, "grace")
+        membership = await self._join(id, key, grace_ms, encoded)
+        while membership is None:
+            with suppress(Deleted):
+                async with self._watch(key=key) as events:
+                    # The watch has begun, so it reports every change after this attempt.
+                    membership = await self._join(id, key, grace_ms, encoded)
+                    while membership is None and (await anext(events)).kind not in ("left", "lost"):
+                        pass
+        return membership
+
+    async def try_join(
+        self, id: Key, metadata: Value = None, *, grace: float | None = None
+    ) -> Membership | None:
+        """Like :meth:`join`, but returns None if another client is the member ``id``."""
+        encoded = _encode(metadata, "metadata")
+        return await self._join(id, encode_key(id), to_ttl_ms(grace, "grace"), encoded)
+
+    async def _join(self, id: Key, key: bytes, grace_ms: int, metadata: bytes) -> Membership | None:
+        answer = await self._port.command(self._ref, Op.JOIN, [key, grace_ms], metadata, deferred=True)
+        if answer.code != Code.OK:
+            return None
+        (token,) = U64.unpack(answer.result)
+        return Membership(self._port, self._ref, token, self._port.lease(self._ref), id)
+
+    async def member(self, id: Key, *, read: ReadLevel | None = None) -> Member | None:
+        """Returns a member, or None if there is none with that id."""
+        key = encode_key(id)
+        answer = await self._port.query(self._ref, QueryOp.GET, [key], read=read or self._read)
+        return None if answer is None or answer.code != Code.OK else _member(answer.result)
+
+    def members(self, *, read: ReadLevel | None = None) -> AsyncIterator[Member]:
+        """Iterates over the members by id, with ``async for``. Each page of up to 1,000 members and 256 KiB
+        is read at one moment."""
+        return Walk(
+            self._port, self._ref, QueryOp.PAGE, lambda _, row: _member(row), values=True, read=read or
+            self._read )
+
+    def __aiter__(self) -> AsyncIterator[Member]:
+        """Like :meth:`members`."""
+        return self.members()
+
+    async def forget(self, id: Key) -> bool:
+        """Removes a lost member before its grace period ends. Returns False if it is present, or no
+        member."""
+        return (await self._port.command(self._ref, Op.FORGET, [encode_key(id)])).code == Code.OK
+
+    async def send(self, id: Key, value: Value) -> Reply | None:
+        """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
+        None if there is no such member, or if it leaves before.
+
+        The members' :meth:`Membership.receive` delivers the messages to one member in the order in which they
+        were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
+        received is not delivered.
+        """
+        answer = await self._port.command(
+            self._ref, Op.SEND, [encode_key(id)], _encode(value, "a message"), deferred=True
+        )
+        return _reply(answer)
+
+    async def send_any(self, value: Value) -> Reply:
+        """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
+        that has waited longest, and to another one if that leaves before it acknowledges. Waits if there is
+        no member."""
+        answer = await self._port.command(
+            self._ref, Op.SEND_ANY, [], _encode(value, "a message"), deferred=True
+        )
+        return Reply(*_parts(answer))
+
+    async def send_all(self, value: Value) -> list[Reply]:
+        """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
+        the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time may
+        reach the members in different orders."""
+        not_in_transactions(self._port, "it waits for the members")
+        _encode(value, "a message")
+        ids = [member.id async for member in self.members(read=LINEARIZABLE) if not member.is_lost]
+        replies: list[Reply] = []
+        for at in range(0, len(ids), SENDS_MAX):
+            found = await together([partial(self.send, id, value) for id in ids[at : at + SENDS_MAX]])
+            replies += [reply for reply in found if reply is not None]
+        return replies
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on: ``async with group.watch() as events``. An event's key is the
+        member's id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new
+        metadata; ``lost``: its session ended and its grace period began; ``left``. The options are those of
+        :meth:`Map.watch`."""
+        return self._watch(
+            position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes
+        )
+
+
+def _parts(answer: Answer) -> tuple[Any, Any]:
+    id, reply = acknowledged(answer.result)
+    return read_key(id), read_value(reply)
+
+
+def _reply(answer: Answer) -> Reply | None:
+    return None if answer.code != Code.OK else Reply(*_parts(answer))
+
+
+publish(Group, Member, Membership, MembershipEnded, Message, Reply)

@@ -1,0 +1,620 @@
+"""The replicated half of groups: members under sessions, and messages that members acknowledge.
+
+A member's row has its id as key. Its membership is identified by a token, the revision of the JOIN, and
+counts as a hold of the session. Readers check whether the session is alive, so the log entry that ends a
+session ends its memberships at once. A member with a grace period then stays listed as lost until a timer
+removes it. If it joins again meanwhile, it keeps the messages that wait for it.
+
+A message is the deferred command of its sender. It stands in a line (see ``line``), at first at a place where
+it waits for its member, or for any. RECEIVE moves it to a place of the receiver's membership, where it stays
+until the receiver acknowledges it, which answers the sender. If the membership ends before, the message goes
+back to where it waited, or its sender is told that the member has left. Members that wait for messages stand
+in a second line. A long line of an ended membership is settled in slices, by a timer.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    BAD_VALUE,
+    CONDITION,
+    PENDING,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    is_key,
+    within,
+)
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, TTL_MS_MAX
+from quorate.primitives.wire.operations import (
+    KEY,
+    PAGE_BY_KEY,
+    TOKEN,
+    WANTED_KEY,
+    Body,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+DATA_BYTES_MAX: Final = 64 * 1024
+"""The size of a member's metadata, of a message and of a reply, encoded."""
+MEMBERS_MAX: Final = 100_000
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    JOIN: Final = 1
+    """``[id, grace]``, body: the metadata. Answers the token, 8 bytes, or CONDITION if a living session has
+    that member."""
+    LEAVE: Final = 2
+    """``[token]``. This and the following answer CONDITION if that membership, of this session, has ended."""
+    UPDATE: Final = 3
+    """``[token]``, body: the new metadata."""
+    FORGET: Final = 4
+    """``[id]``: removes a lost member. CONDITION if it is present, or no member."""
+    SEND: Final = 5
+    """``[id]``, body: the message. The reply is deferred until the member acknowledges the message: see
+    :func:`acknowledged`. CONDITION if it is no member, or leaves before."""
+    SEND_ANY: Final = 6
+    """``[]``, body: the message. The same for the member that takes it."""
+    RECEIVE: Final = 7
+    """``[token]``: answers ``RECEIVED`` and the next message; the reply is deferred while there is none."""
+    ACKNOWLEDGE: Final = 8
+    """``[token, message]``, body: the reply. CONDITION also if the sender no longer waits."""
+
+
+class QueryOp:
+    """Queries."""
+
+    GET: Final = 1
+    """``[id]``: the member as in an event, or CONDITION."""
+    PAGE: Final = 2
+    """``[after, rows, contents]``: a page of the members by id; see ``pages``."""
+
+
+JOINED: Final = 16
+"""The kind of the event of a member that joined, or came back. Events have its id as key; see ``SHOWN`` for
+the value."""
+UPDATED: Final = 17
+"""It has new metadata."""
+LOST: Final = 18
+"""Its session has ended, and its grace period has begun."""
+LEFT: Final = 19
+"""It is no member any more."""
+
+SHOWN: Final = struct.Struct(">QQQ?H")
+"""A member's last revision, token and session, whether it is lost, and the length of its id. The id and the
+metadata follow."""
+RECEIVED: Final = struct.Struct(">QQ")
+"""The receiver's token, and the number of the message, which follows."""
+
+_COUNTS: Final = 0
+_MEMBERS: Final = 1
+"""Id → :class:`_Member`."""
+_HELD: Final = 2
+"""Session and token → id of the member."""
+_READY: Final = 3
+"""Ticket of a waiting RECEIVE → token."""
+_RECEIVERS: Final = Line(4)
+"""Waiting RECEIVEs by token and ticket, which is the revision of the command."""
+_MESSAGES: Final = Line(6)
+"""Unacknowledged messages. Their load is what they waited for, 8 bytes, and the message."""
+
+_MEMBER_COUNT: Final = b"m"
+_WAITING_COUNT: Final = b"w"
+"""Messages and waiting RECEIVEs together."""
+
+_WAITING: Final = b"\x00"
+"""Places of messages that wait begin with this, followed by :attr:`_Member.since`, or ``_ANY``, and a
+number."""
+_TAKEN: Final = b"\x01"
+"""Places of received messages begin with this, followed by the receiver's token and a number."""
+_ANY: Final = bytes(8)
+
+# The first bytes of timers' payloads.
+_SERVE: Final = b"\x00"
+_SETTLE: Final = b"\x01"
+_EXPIRE: Final = b"\x02"
+
+SLICE_MESSAGES: Final = 40
+"""Messages and receivers of an ended membership that one command settles."""
+
+_ROW: Final = struct.Struct(">QQQQQ?")
+_TIMER_BYTES: Final = 16
+_ID_LENGTH: Final = struct.Struct(">BH")
+_ACKNOWLEDGED: Final = 0xFF
+"""The first byte of the answer to a SEND. No other answer begins with it, since revisions are below 2⁶³."""
+_BAD_OP: Final = bad_op("group")
+_CROWDED: Final[Result] = (Code.OVERLOADED, b"this group has too many members")
+_OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many messages or receivers wait in this group")
+
+
+class _Member(NamedTuple):
+    """A row of ``_MEMBERS``."""
+
+    since: int
+    """The revision at which it became a member. It stays the same when a lost member comes back."""
+    token: int
+    """The revision of its last JOIN."""
+    changed: int
+    """The revision of its last change."""
+    session: int
+    grace_ms: int
+    timer: bytes
+    """Handle of the timer that ends the grace period; empty while it has none."""
+    metadata: bytes
+
+
+def _decode(row: bytes) -> _Member:
+    since, token, changed, session, grace_ms, lost = _ROW.unpack_from(row)
+    at = _ROW.size + (_TIMER_BYTES if lost else 0)
+    return _Member(since, token, changed, session, grace_ms, row[_ROW.size : at], row[at:])
+
+
+def _find(view: View, id: bytes) -> _Member | None:
+    """Returns the member, which may be lost, or None."""
+    row = view.view(_MEMBERS).get(id)
+    member = None if row is None else _decode(row)
+    return member if member is None or member.grace_ms or view.alive(member.session) else None
+
+
+def _is_member(view: View, id: bytes, since: int) -> bool:
+    """Returns whether ``id`` is still the member that joined at the revision ``since``."""
+    member = _find(view, id)
+    return member is not None and member.since == since
+
+
+def _listed(view: View, after: bytes) -> Iterator[tuple[bytes, _Member]]:
+    """Iterates over the members behind the id ``after`` (empty: all)."""
+    for id, row in view.view(_MEMBERS).scan(after + b"\x00" if after else b""):
+        member = _decode(row)
+        if member.grace_ms or view.alive(member.session):
+            yield id, member
+
+
+def _shown(view: View, id: bytes, member: _Member) -> bytes:
+    lost = not view.alive(member.session)
+    head = SHOWN.pack(member.changed, member.token, member.session, lost, len(id))
+    return head + id + member.metadata
+
+
+def _save(ctx: Context, id: bytes, member: _Member, kind: int) -> None:
+    """Stores a member that was changed, and emits the event."""
+    member = member._replace(changed=ctx.revision)
+    head = _ROW.pack(
+        member.since, member.token, member.changed, member.session, member.grace_ms, member.timer != b""
+    )
+    ctx.table(_MEMBERS).put(id, head + member.timer + member.metadata)
+    ctx.emit(kind, id, _shown(ctx, id, member))
+
+
+def _count(ctx: Context, what: bytes, change: int) -> int:
+    """Changes a count and returns it."""
+    counts = ctx.table(_COUNTS)
+    row = counts.get(what)
+    count: int = change + (0 if row is None else U64.unpack(row)[0])
+    if count < 0:
+        raise InvariantViolation("a group counts fewer members or messages than it has")
+    if count:
+        counts.put(what, U64.pack(count))
+    else:
+        counts.delete(what)
+    return count
+
+
+def _is_full(view: View, what: bytes, most: int) -> bool:
+    row = view.view(_COUNTS).get(what)
+    return row is not None and int(U64.unpack(row)[0]) >= most
+
+
+def _behind(prefix: bytes) -> bytes:
+    """The end of the places that begin with these bytes, the last 8 of which are a number."""
+    return prefix[:-8] + U64.pack(U64.unpack(prefix[-8:])[0] + 1)
+
+
+def _membership(ctx: Context, token: int) -> tuple[bytes, _Member] | None:
+    """Returns the member that this session is under that token, with its id."""
+    id = ctx.table(_HELD).get(U64.pack(ctx.session) + U64.pack(token))
+    if id is None:
+        return None
+    row = ctx.table(_MEMBERS).get(id)
+    if row is None:
+        raise InvariantViolation("a session holds a membership without a member")
+    return id, _decode(row)
+
+
+# --- Members ----------------------------------------------------------------------------------------------
+
+
+def _join(ctx: Context, id: bytes, grace_ms: int, metadata: bytes) -> Result:
+    if not ctx.use():
+        return CONDITION
+    row = ctx.table(_MEMBERS).get(id)
+    if row is not None:
+        old = _decode(row)
+        if ctx.alive(old.session):
+            return CONDITION
+        if not old.timer:  # Its session has just ended.
+            _end(ctx, id, old)
+            row = ctx.table(_MEMBERS).get(id)
+    since: int = ctx.revision
+    if row is not None:
+        old = _decode(row)
+        since = old.since
+        ctx.disarm(old.timer)
+    elif _is_full(ctx, _MEMBER_COUNT, MEMBERS_MAX):
+        return _CROWDED
+    else:
+        _count(ctx, _MEMBER_COUNT, 1)
+    ctx.hold()
+    token = U64.pack(ctx.revision)
+    ctx.table(_HELD).put(U64.pack(ctx.session) + token, id)
+    _save(ctx, id, _Member(since, ctx.revision, 0, ctx.session, grace_ms, b"", metadata), JOINED)
+    return Code.OK, token
+
+
+def _end(ctx: Context, id: bytes, member: _Member) -> None:
+    """Ends the membership of a session that has ended: the member is lost, or has left."""
+    ctx.table(_HELD).delete(U64.pack(member.session) + U64.pack(member.token))
+    ctx.use()
+    if not member.grace_ms:
+        _remove(ctx, id, member)
+        return
+    # Log time is rounded down to milliseconds, so one more keeps the period from ending early.
+    timer = ctx.arm(ctx.log_time_ms + member.grace_ms + 1, _EXPIRE + U64.pack(member.token) + id)
+    _save(ctx, id, member._replace(timer=timer), LOST)
+    _settle(ctx, member.since, member.token, id)
+
+
+def _leave(ctx: Context, id: bytes, member: _Member) -> None:
+    """Ends the membership of a living session."""
+    ctx.table(_HELD).delete(U64.pack(member.session) + U64.pack(member.token))
+    ctx.unhold(member.session)
+    ctx.use()
+    _remove(ctx, id, member)
+
+
+def _remove(ctx: Context, id: bytes, member: _Member) -> None:
+    """Removes a member that no session holds any more."""
+    ctx.table(_MEMBERS).delete(id)
+    _count(ctx, _MEMBER_COUNT, -1)
+    ctx.emit(LEFT, id, _shown(ctx, id, member._replace(changed=ctx.revision)))
+    _settle(ctx, member.since, member.token, id)
+
+
+def _settle(ctx: Context, since: int, token: int, id: bytes) -> None:
+    """Settles what an ended membership leaves: answers its receivers, and returns the messages that it took.
+    If the member has left, tells the senders of messages to it. After a slice, a timer continues."""
+    held, owner = U64.pack(token), _WAITING + U64.pack(since)
+    has_left = not _is_member(ctx, id, since)
+    for _ in range(SLICE_MESSAGES):
+        receiver = _RECEIVERS.first(ctx, held, _behind(held))
+        message = _MESSAGES.first(ctx, _TAKEN + held, _behind(_TAKEN + held))
+        if receiver is not None:
+            _dismiss(ctx, receiver)
+            ctx.answer(receiver.waiter, CONDITION)
+        elif message is not None:
+            _put_back(ctx, message, id)
+        else:
+            message = _MESSAGES.first(ctx, owner, _behind(owner)) if has_left else None
+            if message is None:
+                _serve(ctx)
+                return
+            _finish(ctx, message, CONDITION)
+    ctx.arm(0, _SETTLE + U64.pack(since) + held + id)
+
+
+# --- Messages ---------------------------------------------------------------------------------------------
+
+
+def _dismiss(ctx: Context, receiver: LineEntry) -> None:
+    """Removes a waiting RECEIVE."""
+    _RECEIVERS.remove(ctx, receiver)
+    ctx.table(_READY).delete(receiver.place[U64.size :])
+    _count(ctx, _WAITING_COUNT, -1)
+    if ctx.alive(receiver.session):
+        ctx.unhold(receiver.session)
+
+
+def _finish(ctx: Context, message: LineEntry, answer: Result) -> None:
+    """Removes a message and answers its sender."""
+    _MESSAGES.remove(ctx, message)
+    _count(ctx, _WAITING_COUNT, -1)
+    if ctx.alive(message.session):
+        ctx.unhold(message.session)
+        ctx.answer(message.waiter, answer)
+
+
+def _take(ctx: Context, message: LineEntry, token: bytes) -> Result:
+    """Gives a message to the membership with that token. Returns the answer to its RECEIVE."""
+    number = message.place[-U64.size :]
+    _MESSAGES.move(ctx, message, _TAKEN + token + number)
+    return Code.OK, token + number + message.load[U64.size :]
+
+
+def _put_back(ctx: Context, message: LineEntry, id: bytes) -> None:
+    """Returns a message to where it waited: for any member, or for the member ``id``. If that has left, tells
+    the sender."""
+    owner = message.load[: U64.size]
+    place = _WAITING + owner + message.place[-U64.size :]
+    if owner == _ANY:
+        _MESSAGES.move(ctx, message, place)
+    elif _is_member(ctx, id, U64.unpack(owner)[0]):
+        _MESSAGES.move(ctx, message, place)
+        _offer(ctx, place, id)
+    else:
+        _finish(ctx, message, CONDITION)
+
+
+def _offer(ctx: Context, place: bytes, id: bytes) -> None:
+    """Gives the message at ``place`` to the member ``id``, if it waits for one."""
+    member = _find(ctx, id)
+    if member is None or not ctx.alive(member.session):
+        return
+    token = U64.pack(member.token)
+    receiver = _RECEIVERS.first(ctx, token, _behind(token))
+    message = _MESSAGES.at(ctx, place)
+    if receiver is not None and message is not None:
+        _dismiss(ctx, receiver)
+        ctx.answer(receiver.waiter, _take(ctx, message, token))
+
+
+def _serve(ctx: Context) -> None:
+    """Gives messages for any member to those that have waited longest. After a slice, a timer continues."""
+    place = _WAITING + _ANY
+    for _ in range(SLICE_MESSAGES):
+        found = next(ctx.table(_READY).scan(), None)
+        message = None if found is None else _MESSAGES.first(ctx, place, _behind(place))
+        if found is None or message is None:
+            return
+        ticket, token = found
+        receiver = _RECEIVERS.at(ctx, token + ticket)
+        if receiver is None:
+            raise InvariantViolation("a member is ready, but does not wait for a message")
+        _dismiss(ctx, receiver)
+        if ctx.alive(receiver.session):
+            ctx.answer(receiver.waiter, _take(ctx, message, token))
+    ctx.arm(0, _SERVE)
+
+
+def _send(ctx: Context, id: bytes | None, body: bytes) -> Result:
+    owner = _ANY
+    if id is not None:
+        member = _find(ctx, id)
+        if member is None:
+            return CONDITION
+        owner = U64.pack(member.since)
+    if _is_full(ctx, _WAITING_COUNT, WAITERS_MAX):
+        return _OVERLOADED
+    place = _WAITING + owner + U64.pack(ctx.revision)
+    _MESSAGES.join(ctx, place, owner + body)
+    _count(ctx, _WAITING_COUNT, 1)
+    if id is None:
+        _serve(ctx)
+    else:
+        _offer(ctx, place, id)
+    return PENDING
+
+
+def _receive(ctx: Context, member: _Member) -> Result:
+    token = U64.pack(member.token)
+    for owner in (U64.pack(member.since), _ANY):
+        place = _WAITING + owner
+        message = _MESSAGES.first(ctx, place, _behind(place))
+        if message is not None:
+            return _take(ctx, message, token)
+    if _is_full(ctx, _WAITING_COUNT, WAITERS_MAX):
+        return _OVERLOADED
+    ticket = U64.pack(ctx.revision)
+    _RECEIVERS.join(ctx, token + ticket)
+    ctx.table(_READY).put(ticket, token)
+    _count(ctx, _WAITING_COUNT, 1)
+    return PENDING
+
+
+def _acknowledge(ctx: Context, id: bytes, token: int, number: int, reply: bytes) -> Result:
+    message = _MESSAGES.at(ctx, _TAKEN + U64.pack(token) + U64.pack(number))
+    if message is None:
+        return CONDITION
+    _finish(ctx, message, (Code.OK, _ID_LENGTH.pack(_ACKNOWLEDGED, len(id)) + id + reply))
+    return OK
+
+
+def acknowledged(answer: bytes) -> tuple[bytes, bytes]:
+    """Returns the id of the member that acknowledged a message, and its reply, from the answer to a SEND:
+    ``ff``, the length of the id (2 bytes), the id and the reply."""
+    (_, length) = _ID_LENGTH.unpack_from(answer)
+    at = _ID_LENGTH.size + length
+    return answer[_ID_LENGTH.size : at], answer[at:]
+
+
+# --- The state machine ----------------------------------------------------------------------------------
+
+_TO_ID: Final = (Op.JOIN, Op.FORGET, Op.SEND)
+_BY_TOKEN: Final = (Op.LEAVE, Op.UPDATE, Op.RECEIVE, Op.ACKNOWLEDGE)
+_WITH_BODY: Final = (Op.JOIN, Op.UPDATE, Op.SEND, Op.SEND_ANY, Op.ACKNOWLEDGE)
+_ARGUMENTS: Final[dict[int, int]] = {
+    Op.JOIN: 2, Op.LEAVE: 1, Op.UPDATE: 1, Op.FORGET: 1, Op.SEND: 1, Op.SEND_ANY: 0, Op.RECEIVE: 1,
+    Op.ACKNOWLEDGE: 2,
+}
+"""The number of each command's arguments."""
+
+
+def _refusal(op: int, args: list[Any], body: bytes) -> Result | None:
+    """Checks a command's arguments and body. Returns what refuses it, or None."""
+    if len(args) != _ARGUMENTS[op]:
+        return BAD_ARGS
+    if op in _TO_ID and not is_key(args[0]):
+        return BAD_KEY
+    if op in _BY_TOKEN and not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    if (op == Op.JOIN and not within(args[1], 0, TTL_MS_MAX)) or (
+        op == Op.ACKNOWLEDGE and not within(args[1], 0, INT_MAX)
+    ):
+        return BAD_ARGS
+    if op not in _WITH_BODY:
+        return BAD_ARGS if body else None
+    if not body:
+        return BAD_VALUE
+    return TOO_LARGE if len(body) > DATA_BYTES_MAX else None
+
+
+def _forget(ctx: Context, id: bytes) -> Result:
+    member = _find(ctx, id)
+    if member is None or ctx.alive(member.session):
+        return CONDITION
+    if member.timer:
+        ctx.disarm(member.timer)
+        _remove(ctx, id, member)
+    else:  # Its session has just ended.
+        _end(ctx, id, member._replace(grace_ms=0))
+    return OK
+
+
+def _value(name: str, *arguments: Any, space: int, deferred: bool = False) -> Operation:
+    """A command whose body is a value."""
+    return Operation(
+        name, *arguments, body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, space=space, deferred=deferred
+    )
+
+
+class GroupMachine(Machine):
+    """The replicated half of :class:`Group`."""
+
+    TYPE = 35
+    NAME = "group"
+    OPERATIONS = Operations(
+        {
+            Op.JOIN: _value("JOIN", KEY, Number("grace", 0, TTL_MS_MAX), space=Space.NEEDED),
+            Op.LEAVE: Operation("LEAVE", TOKEN, space=Space.FREES),
+            Op.UPDATE: _value("UPDATE", TOKEN, space=Space.TAKES),
+            Op.FORGET: Operation("FORGET", WANTED_KEY, space=Space.FREES),
+            Op.SEND: _value("SEND", WANTED_KEY, deferred=True, space=Space.TAKES),
+            Op.SEND_ANY: _value("SEND_ANY", deferred=True, space=Space.TAKES),
+            Op.RECEIVE: Operation("RECEIVE", TOKEN, deferred=True, by_holder=True, space=Space.NEEDED),
+            Op.ACKNOWLEDGE: _value("ACKNOWLEDGE", TOKEN, Number("message"), space=Space.NEEDED),
+        },
+        {QueryOp.GET: Operation("GET", WANTED_KEY), QueryOp.PAGE: PAGE_BY_KEY},
+        level=LEVEL_OF_MORE_TYPES,
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if op not in _ARGUMENTS:
+            return _BAD_OP
+        refusal = _refusal(op, args, body)
+        if refusal is not None:
+            return refusal
+        if op == Op.JOIN:
+            return _join(ctx, args[0], args[1], body)
+        if op == Op.FORGET:
+            return _forget(ctx, args[0])
+        if op == Op.SEND or op == Op.SEND_ANY:
+            return _send(ctx, args[0] if args else None, body)
+        found = _membership(ctx, args[0])
+        if found is None:
+            return CONDITION
+        id, member = found
+        if op == Op.RECEIVE:
+            return _receive(ctx, member)
+        if op == Op.ACKNOWLEDGE:
+            return _acknowledge(ctx, id, args[0], args[1], body)
+        if op == Op.UPDATE:
+            _save(ctx, id, member._replace(metadata=body), UPDATED)
+        else:
+            _leave(ctx, id, member)
+        return OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if op == QueryOp.GET and len(args) == 1 and not body:
+            if not is_key(args[0]):
+                return BAD_KEY
+            member = _find(view, args[0])
+            return CONDITION if member is None else (Code.OK, _shown(view, args[0], member))
+        if op != QueryOp.PAGE:
+            return _BAD_OP
+        if body or not asks_page(args) or type(args[0]) is not bytes:
+            return BAD_ARGS
+        after, rows_max, contents = args
+        found = ((id, _shown(view, id, one) if contents else b"") for id, one in _listed(view, after))
+        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+    def keeper(self, view: View) -> int | None:
+        """The session of a member."""
+        for key, _ in view.view(_HELD).scan():
+            return int(U64.unpack_from(key)[0])
+        return None
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Ends a grace period, or continues to serve members or to settle an ended membership."""
+        how = payload[:1]
+        if how == _SERVE:
+            _serve(ctx)
+            return
+        first = U64.unpack_from(payload, 1)[0]
+        if how == _SETTLE:
+            _settle(ctx, first, U64.unpack_from(payload, 9)[0], payload[17:])
+            return
+        id = payload[9:]
+        row = ctx.table(_MEMBERS).get(id)
+        member = None if row is None else _decode(row)
+        if member is not None and member.token == first:
+            _remove(ctx, id, member)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Ends one of the session's memberships, or removes a slice of its receivers or of its messages."""
+        held = next(ctx.table(_HELD).scan(U64.pack(session), U64.pack(session + 1)), None)
+        if held is not None:
+            row = ctx.table(_MEMBERS).get(held[1])
+            if row is None:
+                raise InvariantViolation("a session holds a membership without a member")
+            _end(ctx, held[1], _decode(row))
+            return False
+        receivers = _RECEIVERS.drop(ctx, session)
+        for receiver in receivers:
+            ctx.table(_READY).delete(receiver.place[U64.size :])
+        messages = [] if receivers else _MESSAGES.drop(ctx, session)
+        gone = len(receivers) + len(messages)
+        if gone:
+            _count(ctx, _WAITING_COUNT, -gone)
+        return not receivers and len(messages) < SLICE_WAITERS
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a message or a receiver, ends the membership that was granted, or puts the message back
+        that was received."""
+        if granted is None:
+            receiver = _RECEIVERS.withdraw(ctx, waiter)
+            if receiver is not None:
+                ctx.table(_READY).delete(receiver.place[U64.size :])
+            if receiver is not None or _MESSAGES.withdraw(ctx, waiter) is not None:
+                _count(ctx, _WAITING_COUNT, -1)
+            return OK
+        if not granted or granted[0] == _ACKNOWLEDGED:
+            return OK
+        id = ctx.table(_HELD).get(waiter[: U64.size] + granted[: U64.size])
+        if id is None:
+            return OK
+        row = ctx.table(_MEMBERS).get(id)
+        if row is not None and len(granted) == U64.size:
+            _leave(ctx, id, _decode(row))
+        elif len(granted) > RECEIVED.size:
+            message = _MESSAGES.at(ctx, _TAKEN + granted[: RECEIVED.size])
+            if message is not None:
+                _put_back(ctx, message, id)
+                _serve(ctx)
+        return OK

@@ -1,0 +1,110 @@
+"""Id generators, as users call them."""
+
+from __future__ import annotations
+
+from collections import deque
+from contextlib import suppress
+from typing import Final
+
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, check_int64
+from quorate.primitives.public import publish
+from quorate.primitives.types.id_generator.machine import BLOCK_MAX, IdGeneratorMachine, Op, QueryOp
+from quorate.primitives.wire.records import U64
+
+
+def _count(n: int, what: str) -> int:
+    if not 1 <= check_int64(n, what) <= BLOCK_MAX:
+        raise ValueError(f"{what} is 1 to {BLOCK_MAX}, not {n}")
+    return n
+
+
+class IdGenerator(Handle):
+    """Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the generator
+    is deleted, the next one of its name goes on behind them.
+
+    The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
+    waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
+    several clients are not in the order of the calls. ``block=1`` gives ids without gaps, in the order of the
+    calls.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            orders = client.id_generator("documented orders")
+            first, second = await orders.next(), await orders.next()
+            assert second == first + 1
+            assert len(await orders.take(500)) == 500
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = IdGeneratorMachine.TYPE
+    NAME = IdGeneratorMachine.NAME
+
+    __slots__ = ("_block", "_blocks", "_is_fetching", "_left")
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, block: int = 1000,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+        self._block: Final = _count(block, "block")
+        self._blocks: Final[deque[range]] = deque()
+        """What is left of the blocks that were fetched."""
+        self._left = 0
+        """The number of ids in them."""
+        self._is_fetching = False
+
+    async def next(self) -> int:
+        """Returns an id that no other call gets.
+
+        The call that takes the middle of a block fetches the next one, so that calls of other tasks need not
+        wait. If the call is cancelled, its id is not used.
+        """
+        not_in_transactions(self._port, "it takes ids from a stock in the client: use take(1)")
+        if not self._left:
+            if self._is_fetching:  # One id each costs little: the client sends such calls together.
+                return (await self.take(1))[0]
+            await self._fetch()
+        block = self._blocks[0]
+        self._left -= 1
+        if len(block) > 1:
+            self._blocks[0] = block[1:]
+        else:
+            self._blocks.popleft()
+        if self._left == self._block // 2 and self._left and not self._is_fetching:
+            with suppress(QuorateError):  # This call has its id. One that finds no more raises the error.
+                await self._fetch()
+        return block[0]
+
+    async def _fetch(self) -> None:
+        self._is_fetching = True
+        try:
+            block = await self.take(self._block)
+        finally:
+            self._is_fetching = False
+        self._blocks.append(block)
+        self._left += len(block)
+
+    async def take(self, count: int) -> range:
+        """Returns ``count`` ids that follow one another, and are higher than those of all calls that ended
+        before, apart from blocks that clients have fetched. Always waits for the cluster."""
+        n = _count(count, "count")
+        answer = await self._port.command(self._ref, Op.TAKE, [n])
+        first = int(U64.unpack(answer.result)[0])
+        return range(first, first + n)
+
+    async def last(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the highest id that any client has taken, or 0 if there is none. Clients may not have used
+        it yet."""
+        answer = await self._port.query(self._ref, QueryOp.LAST, [], read=read or self._read)
+        return 0 if answer is None else int(U64.unpack(answer.result)[0])
+
+
+publish(IdGenerator)

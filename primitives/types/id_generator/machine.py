@@ -1,0 +1,85 @@
+"""The replicated half of id generators: one row, the last number, after which clients take blocks."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
+from quorate.primitives.replicated.machine import Context, Machine, Result, View
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.operations import Number, Operation, Operations, Space
+from quorate.primitives.wire.records import U64
+
+BLOCK_MAX: Final = 1 << 32
+"""The most ids of one command."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    TAKE: Final = 1
+    """``[n]``: takes n ids that follow one another, and answers the first, 8 bytes."""
+
+
+class QueryOp:
+    """Queries."""
+
+    LAST: Final = 1
+    """``[]``: the highest id that was taken, 8 bytes; 0: none was."""
+
+
+_BAD_OP: Final = bad_op("id generator")
+_OVERFLOW: Final[Result] = (Code.OVERFLOW, b"the ids of 64 bits are used up")
+
+
+def _last(view: View) -> int:
+    row = view.view(0).get(b"")
+    return 0 if row is None else int(U64.unpack(row)[0])
+
+
+def raised(row: bytes, by: int) -> bytes:
+    """Returns the generator's row after ``by`` more ids. A restored cluster skips those that were taken after
+    the backup."""
+    return U64.pack(min(INT_MAX, int(U64.unpack(row)[0]) + by))
+
+
+class IdGeneratorMachine(Machine):
+    """The replicated half of :class:`IdGenerator`."""
+
+    TYPE = 34
+    NAME = "id_generator"
+    OPERATIONS = Operations(
+        {Op.TAKE: Operation("TAKE", Number("n", 1, BLOCK_MAX), space=Space.NEEDED)},
+        {QueryOp.LAST: Operation("LAST")},
+        level=LEVEL_OF_MORE_TYPES,
+        once=(),
+    )
+
+    def remains(self, view: View) -> bytes:
+        """The last number: programs still use the ids up to there."""
+        return view.view(0).get(b"") or b""
+
+    def inherit(self, ctx: Context, remains: bytes) -> None:
+        """Begins behind the numbers of a former generator."""
+        if int(U64.unpack(remains)[0]) > _last(ctx):
+            ctx.table(0).put(b"", remains)
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes TAKE."""
+        if op != Op.TAKE:
+            return _BAD_OP
+        if body or len(args) != 1 or not within(args[0], 1, BLOCK_MAX):
+            return BAD_ARGS
+        last = _last(ctx)
+        if last + args[0] > INT_MAX:
+            return _OVERFLOW
+        ctx.table(0).put(b"", U64.pack(last + args[0]))
+        return Code.OK, U64.pack(last + 1)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers LAST."""
+        if op != QueryOp.LAST or args or body:
+            return _BAD_OP
+        return Code.OK, U64.pack(_last(view))

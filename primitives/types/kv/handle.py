@@ -1,0 +1,385 @@
+"""Key spaces, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final, NamedTuple, TypeVar
+
+from quorate.primitives.errors import Code, Compacted
+from quorate.primitives.handles.gathering import beforehand
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
+from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, refuse_revision_of_missing
+from quorate.primitives.handles.watch import BUFFER_BYTES
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.kv.handle_lease import KvLease as KvLease
+from quorate.primitives.types.kv.handle_lease import Lasting, Numbered
+from quorate.primitives.types.kv.handle_lease import LeaseInfo as LeaseInfo
+from quorate.primitives.types.kv.handle_moments import completed
+from quorate.primitives.types.kv.handle_steps import AnyStep as AnyStep
+from quorate.primitives.types.kv.handle_steps import Check as Check
+from quorate.primitives.types.kv.handle_steps import Get as Get
+from quorate.primitives.types.kv.handle_steps import KvEntry as KvEntry
+from quorate.primitives.types.kv.handle_steps import KvPage as KvPage
+from quorate.primitives.types.kv.handle_steps import Put as Put
+from quorate.primitives.types.kv.handle_steps import Remove as Remove
+from quorate.primitives.types.kv.handle_steps import TransactionResult as TransactionResult
+from quorate.primitives.types.kv.handle_steps import decode_result, encode, entry_of, stored_value, value_of
+from quorate.primitives.types.kv.handle_watch import EVENTS, Changes
+from quorate.primitives.types.kv.handle_watch import KeyRange as KeyRange
+from quorate.primitives.types.kv.machine import KvMachine, Op, QueryOp
+from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, equals, has_order, read_key
+from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.unreadable import Unreadable
+
+T = TypeVar("T")
+_ATTEMPTS_MAX: Final = 5
+
+
+class KvHistory(NamedTuple):
+    """Which earlier revisions of a key space can be read."""
+
+    oldest: int
+    """The oldest revision that can be read; 0: any."""
+    latest: int
+    """The present revision."""
+    seconds: float | None
+    """For how long revisions are kept; None: until :meth:`Kv.compact`."""
+
+
+def _item(key: bytes, row: bytes) -> tuple[Key, Value]:
+    return read_key(key), value_of(row)
+
+
+class Kv(WatchedHandle):
+    """Entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
+    revisions, and leases.
+
+    Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
+    Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
+    grows. Some numbers are left out. The changes of a transaction have the same revision.
+
+    Every earlier revision can be read until the history is compacted: with :meth:`compact`, or by itself with
+    :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier revision
+    than the oldest one raises ``Compacted``, which names that one. So does a revision from before the key
+    space was created, such as one of a deleted key space of the same name.
+
+    Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+    from quorate import Check, Get, Put
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            settings = client.kv("documented settings")
+            seen = await settings.put("mode", "green")
+            result = await settings.transact(
+                [Check("mode", revision=seen)],
+                [Put("mode", "blue"), Put("changed by", "ann")],
+                [Get("mode")],
+            )
+            assert result.held
+            assert await settings.get("mode") == "blue"
+            assert await settings.get("mode", revision=seen) == "green"
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = KvMachine.TYPE
+    NAME = KvMachine.NAME
+    EVENTS = EVENTS
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+
+    # --- One entry ------------------------------------------------------------------------------------
+
+    async def get(
+        self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None
+    ) -> Value:
+        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
+        that revision. Raises Unreadable if the stored bytes are no value."""
+        entry = await self.entry(key, revision=revision, read=read)
+        if entry is None:
+            return default
+        if isinstance(entry.value, Unreadable):
+            what = f"the value of {key!r} in the key space {self.name!r}"
+            raise entry.value.named(what, "put another value, or remove the entry")
+        return entry.value
+
+    async def entry(
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None
+    ) -> KvEntry | None:
+        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
+        was at that revision."""
+        args = [encode_key(key), _revision(revision)]
+        answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
+        if answer is None:
+            refuse_revision_of_missing(self._ref, revision)
+        return None if answer is None or answer.code != Code.OK else entry_of(answer.result)
+
+    async def contains(
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None
+    ) -> bool:
+        """Returns whether ``key`` has an entry, or had one at ``revision``."""
+        return await self.entry(key, revision=revision, read=read) is not None
+
+    async def put(self, key: Key, value: Value, *, lease: Numbered | int | None = None) -> int:
+        """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
+        entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
+        ended."""
+        return (await self.transact([], [Put(key, value, lease)])).revision
+
+    async def put_if_absent(self, key: Key, value: Value, *, lease: Numbered | int | None = None) -> bool:
+        """Sets the entry if there is none. Returns whether it did."""
+        return (await self.transact([Check(key, exists=False)], [Put(key, value, lease)])).held
+
+    async def replace(
+        self, key: Key, value: Value, *, revision: int, lease: Numbered | int | None = None
+    ) -> bool:
+        """Sets the entry if it still has ``revision``. Returns whether it did."""
+        return (await self.transact([Check(key, revision=revision)], [Put(key, value, lease)])).held
+
+    async def remove(self, key: Key, *, revision: int | None = None) -> bool:
+        """Removes the entry if there is one, with ``revision`` only if it still has that. Returns whether it
+        did."""
+        checks = [] if revision is None else [Check(key, revision=revision)]
+        result = await self.transact(checks, [Remove(key)])
+        return result.held and result.results[0] is True
+
+    # --- Transactions ---------------------------------------------------------------------------------
+
+    async def transact(
+        self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = ()
+    ) -> TransactionResult:
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
+        moment. Without checks it runs ``then``.
+
+        Steps are :class:`Put`, :class:`Remove` and :class:`Get`, and each sees what the earlier ones did. A
+        transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from which it reads up to
+        1,000 entries. It raises TooLarge beyond that, CommandRefused if a lease has ended, and Overloaded for
+        a moment if thousands of entries of a range were removed just now. Then nothing has changed.
+
+            await kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
+        """
+        for given in (checks, then, otherwise):
+            if isinstance(given, (Check, AnyStep)):
+                raise TypeError(f"checks and steps come in lists: [{given!r}]")
+        first, last = tuple(then), tuple(otherwise)
+        wrong = next((step for step in (*first, *last) if not isinstance(step, AnyStep)), None)
+        if wrong is not None:
+            raise TypeError(f"a step is a quorate.Put, Remove or Get, not {type(wrong).__name__}")
+        args, body = encode([(check, await self._expected(check)) for check in checks], first, last)
+        answer = await self._port.command(self._ref, Op.TRANSACT, args, body)
+        held, results = await completed(self._port, self._ref, args, body, answer)
+        decoded = map(decode_result, first if held else last, results)
+        return TransactionResult(held, answer.revision, tuple(decoded))
+
+    async def _expected(self, check: Check) -> bytes:
+        """Returns the encoded value that a check expects, if any; or the stored bytes, if they differ from it
+        only in the order of dicts' keys."""
+        if not isinstance(check, Check):
+            raise TypeError(f"a check is a quorate.Check, not {type(check).__name__}")
+        if check.value is ...:
+            return b""
+        encoded = encode_value(check.value)
+        if has_order(check.value):
+            args = [encode_key(check.key), 0]
+            answer = await beforehand(self._port, lambda: self._port.query(self._ref, QueryOp.GET, args))
+            if answer is not None and answer.code == Code.OK and equals(stored_value(answer.result), encoded):
+                return stored_value(answer.result)
+        return encoded
+
+    # --- Ranges ---------------------------------------------------------------------------------------
+
+    def range(
+        self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+    ) -> AsyncIterator[tuple[Key, Value]]:
+        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
+        is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
+
+        All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
+        are read in pages, so Compacted is raised if that revision is compacted meanwhile."""
+        return Items(self._range(_item, Bounds.between(start, end), revision, limit, reverse, read))
+
+    def prefix(
+        self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None,
+    ) -> AsyncIterator[tuple[Key, Value]]:
+        """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
+        :meth:`range`."""
+        return Items(self._range(_item, Bounds.with_prefix(prefix), revision, limit, reverse, read))
+
+    def pages(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None,
+    ) -> AsyncIterator[Page[tuple[Key, KvEntry]]]:
+        """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
+        All pages show the same revision, ``page.position.revision(0)``. An empty range has one page."""
+        bounds = Bounds.chosen(start, end, prefix)
+        return self._range(
+            lambda key, row: (read_key(key), entry_of(row)), bounds, revision, limit, reverse, read
+        )
+
+    def items(
+        self, *, revision: int | None = None, read: ReadLevel | None = None
+    ) -> AsyncIterator[tuple[Key, Value]]:
+        """Iterates over all keys and values in order; see :meth:`range`."""
+        return self.range(revision=revision, read=read)
+
+    def keys(self, *, revision: int | None = None, read: ReadLevel | None = None) -> AsyncIterator[Key]:
+        """Iterates over the keys in order; see :meth:`range`."""
+        return Items(
+            self._range(lambda key, _: read_key(key), Bounds(), revision, None, False, read, values=False)
+        )
+
+    def _range(
+        self, made: Callable[[bytes, bytes], T], bounds: Bounds, revision: int | None, limit: int | None,
+        reverse: bool, read: ReadLevel | None, *, values: bool = True,
+    ) -> Ranges[T]:
+        return Ranges(
+            self._port, self._ref, made, bounds, values=values, limit=limit, reverse=reverse,
+            read=read or self._read, revision=_revision(revision),
+        )
+
+    async def size(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, read: ReadLevel | None = None,
+    ) -> int:
+        """Returns the number of all entries, or of those in a range or with a prefix, now or at
+        ``revision``."""
+        bounds, at = Bounds.chosen(start, end, prefix), _revision(revision)
+        for _ in range(0 if at else _ATTEMPTS_MAX - 1):
+            with suppress(Compacted):  # A compaction has overtaken a count of the present: it begins again.
+                return await self._count(bounds, revision, read)
+        return await self._count(bounds, revision, read)
+
+    async def _count(self, bounds: Bounds, revision: int | None, read: ReadLevel | None) -> int:
+        begin, at, total = bounds.start, revision or 0, 0
+        while True:
+            answer = await self._port.query(
+                self._ref, QueryOp.SIZE, [begin, bounds.end, at], read=read or self._read
+            )
+            if answer is None:
+                refuse_revision_of_missing(self._ref, revision)
+                return 0
+            total += int(U64.unpack_from(answer.result)[0])
+            begin, at = answer.result[U64.size :], at or answer.revision
+            if not begin:  # Nothing is left to count.
+                return total
+
+    async def remove_range(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None
+    ) -> bool:
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment however
+        many there are. Returns whether there were any. Raises ValueError without an argument: see
+        :meth:`clear`.
+
+        Watches report up to eight entries one by one, and more of them as one ``range_removed`` event."""
+        Bounds.to_remove(start, end, prefix)
+        result = await self.transact([], [Remove(start=start, end=end, prefix=prefix)])
+        return result.results[0] is True
+
+    async def clear(self) -> None:
+        """Removes all entries at one moment. Earlier revisions can still be read."""
+        await self.transact([], [Remove()])
+
+    # --- Leases ---------------------------------------------------------------------------------------
+
+    async def grant(self, ttl: float | None = None) -> KvLease:
+        """Returns a new lease, for entries that are removed when it ends. Without ``ttl`` it lasts as long as
+        this client's session; otherwise it ends ``ttl`` seconds after the last :meth:`KvLease.renew`.
+
+            async with await kv.grant() as lease:
+                await kv.put("servers/a", "10.0.0.1:80", lease=lease)
+                ...
+
+        A cancelled call leaves no lease of the session behind. Raises SessionLost if the session is lost
+        meanwhile."""
+        ttl_ms = to_ttl_ms(ttl)
+        answer = await self._port.command(self._ref, Op.GRANT, [ttl_ms], deferred=not ttl_ms)
+        held = Lasting() if ttl_ms else self._port.lease(self._ref)
+        return KvLease(self._port, self._ref, int(U64.unpack(answer.result)[0]), held)
+
+    def lease(self, number: int) -> KvLease:
+        """Returns the lease with that number, which any client may have been granted. Does no I/O."""
+        return KvLease(self._port, self._ref, check_revision(number, "lease"), Lasting())
+
+    def leases(self, *, read: ReadLevel | None = None) -> AsyncIterator[int]:
+        """Iterates over the numbers of all leases, oldest first."""
+        return Walk(
+            self._port, self._ref, QueryOp.LEASES, lambda number, _: int(U64.unpack(number)[0]), values=False,
+            read=read or self._read,
+        )
+
+    # --- History --------------------------------------------------------------------------------------
+
+    async def compact(self, revision: int) -> None:
+        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
+        can begin there. Does nothing if that is so already. Raises CommandRefused for a later revision than
+        the present one."""
+        await self._port.command(self._ref, Op.COMPACT, [check_revision(revision)])
+
+    async def keep_history(self, seconds: float | None) -> None:
+        """Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
+        later. None: only :meth:`compact` removes revisions."""
+        await self._port.command(self._ref, Op.KEEP, [to_ttl_ms(seconds, "seconds")])
+
+    async def history(self, *, read: ReadLevel | None = None) -> KvHistory:
+        """Returns which revisions can be read."""
+        answer = await self._port.query(self._ref, QueryOp.OLDEST, [], read=read or self._read)
+        if answer is None:
+            return KvHistory(0, 0, None)
+        oldest, kept_ms = (int(U64.unpack_from(answer.result, at)[0]) for at in (0, U64.size))
+        return KvHistory(oldest, answer.revision, kept_ms / 1000 if kept_ms else None)
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
+        position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on; see :class:`~quorate.Watch`.
+
+        ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
+        first change. Raises Compacted if the history begins later or the key space no longer exists, and
+        BadPosition if it was deleted and created again since. The other options are those of a map's
+        :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
+
+        Besides a map's events there is ``range_removed``: many entries were removed at once. Its value is a
+        :class:`KeyRange`, which says of each key whether it was among them: ``if key in event.value``. A
+        watch of a key or a prefix gets this event only if the range has such keys."""
+        if revision is not None and (initial or position is not None):
+            raise ValueError("a watch begins with a listing, at a position or at a revision")
+        after = None if revision is None else check_revision(revision)
+        return self._watch(
+            key=None if key is None else encode_key(key),
+            prefix=None if prefix is None else encode_key(prefix), position=position, initial=initial,
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+            stream=partial(Changes, self._port, after),
+        )
+
+
+def _revision(revision: int | None) -> int:
+    """A revision for a query; 0: now."""
+    return 0 if revision is None else check_revision(revision)
+
+
+publish(Kv, KvHistory)

@@ -1,0 +1,168 @@
+"""The leases of key spaces, as users hold them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from functools import partial
+from types import TracebackType
+from typing import NamedTuple, Protocol
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.gathering import beforehand
+from quorate.primitives.handles.handle import LINEARIZABLE, Cancellable, LeaseState, ReadLevel, check_revision
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.handles.lease_endings import wait_for_kv_lease
+from quorate.primitives.handles.many import Walk
+from quorate.primitives.public import publish
+from quorate.primitives.types.kv.machine import Op, QueryOp
+from quorate.primitives.types.kv.machine_leases import WHOLE
+from quorate.primitives.wire.codec import Key, read_key
+from quorate.primitives.wire.records import U64, Answer
+from quorate.primitives.wire.together import shown_name
+
+
+class Numbered(Protocol):
+    """A :class:`KvLease`, of a blocking client or another one."""
+
+    @property
+    def token(self) -> int:
+        """Its number."""
+
+
+def number_of(lease: Numbered | int | None) -> int:
+    """A lease's number; 0 for None. Raises TypeError for anything else."""
+    if lease is None:
+        return 0
+    number = lease if type(lease) is int else getattr(lease, "token", None)
+    if type(number) is not int:
+        raise TypeError(f"lease is what grant() returned, or its number, not {type(lease).__name__}")
+    return check_revision(number, "lease")
+
+
+class LeaseInfo(NamedTuple):
+    """How long a lease lasts."""
+
+    ttl: float | None
+    """Its time to live in seconds. None: it ends with a client's session."""
+    left: float | None
+    """Seconds until it ends, unless it is renewed before, counted at the last write to the Raft group. None
+    without a time to live."""
+
+
+class Lasting:
+    """In place of the client's own lease, for a lease of entries that does not end with it."""
+
+    __slots__ = ("_scope", "lost")
+
+    def __init__(self) -> None:
+        self.lost = False
+        """Whether a call has found the lease of the entries ended."""
+        self._scope: Cancellable | None = None
+
+    @property
+    def state(self) -> str:
+        """One of ``LeaseState``."""
+        return LeaseState.LOST if self.lost else LeaseState.CONNECTED
+
+    @property
+    def is_deleted(self) -> bool:
+        """Never known without asking the cluster."""
+        return False
+
+    def remaining(self) -> float:
+        """Nothing is certain without asking the cluster."""
+        return 0.0
+
+    def guard(self, scope: Cancellable) -> Lasting:
+        """Returns itself. The scope is cancelled when a call finds the lease ended."""
+        self._scope = scope
+        return self
+
+    def __enter__(self) -> Lasting:
+        if self.lost:
+            self.end()
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._scope = None
+
+    def end(self) -> None:
+        """A call has found the lease ended."""
+        self.lost = True
+        if self._scope is not None:
+            self._scope.cancel()
+
+    def hold(self) -> None:
+        """There is nothing to keep alive."""
+
+    def release(self) -> None:
+        """There is nothing to keep alive."""
+
+
+class KvLease(Held):
+    """A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of them
+    at one moment, more in parts.
+
+    A lease without a time to live lasts as long as this client's session, so the entries show that the
+    program is alive. ``async with lease:`` runs a block and then ends the lease. If the session is lost, the
+    entries are gone for all clients, the block is cancelled, and SessionLost raised.
+
+    A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
+    After an outage of the cluster, such as a change of leaders, that time starts again, up to five minutes.
+    :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
+    :meth:`info`. A lease can be entered once.
+    """
+
+    WHAT = "entries of"
+
+    __slots__ = ()
+
+    @property
+    def number(self) -> int:
+        """The lease's number. Other programs find the lease with :meth:`Kv.lease`."""
+        return self.token
+
+    async def renew(self) -> bool:
+        """Starts the time to live again. Returns False if the lease has ended. A lease without a time to live
+        needs no renewal."""
+        answer = await self._port.command(self._ref, Op.RENEW, [self.token])
+        if answer.code != Code.OK and isinstance(self._lease, Lasting):
+            self._lease.end()
+        return answer.code == Code.OK
+
+    async def revoke(self) -> bool:
+        """Ends the lease and waits until all its entries are removed; the same as :meth:`release`. Returns
+        False if it had ended."""
+        return await self.release()
+
+    async def _send_release(self) -> Answer:
+        answer = await self._port.command(self._ref, Op.REVOKE, [self.token], carry_on=True)
+        if answer.result != WHOLE:
+            query = partial(self._port.query, self._ref, read=LINEARIZABLE)
+            await beforehand(self._port, partial(wait_for_kv_lease, query, self.token))
+        return answer
+
+    async def info(self, *, read: ReadLevel | None = None) -> LeaseInfo | None:
+        """Returns how long the lease lasts, or None if it has ended."""
+        answer = await self._port.query(
+            self._ref, QueryOp.LEASE, [self.token], read=read or LINEARIZABLE
+        )
+        if answer is None or answer.code != Code.OK:
+            return None
+        ttl_ms, left_ms = (int(U64.unpack_from(answer.result, at)[0]) for at in (0, U64.size))
+        return LeaseInfo(ttl_ms / 1000, min(left_ms, ttl_ms) / 1000) if ttl_ms else LeaseInfo(None, None)
+
+    def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
+        """Iterates over the keys of the entries that end with the lease, in order, with ``async for``."""
+        return Walk(
+            self._port, self._ref, QueryOp.LEASE_KEYS, lambda key, _: read_key(key), values=False,
+            read=read or LINEARIZABLE, given=(self.token,),
+        )
+
+    def __repr__(self) -> str:
+        return f"<lease {self.token} of {shown_name(self._ref.name)}, {self.state}>"
+
+
+publish(KvLease, LeaseInfo)

@@ -1,0 +1,234 @@
+"""The steps of a key space's transactions, as users write them and as the machine reads them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Literal
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.handles.handle import check_revision
+from quorate.primitives.handles.ranges import Bounds
+from quorate.primitives.public import publish
+from quorate.primitives.types.kv.handle_lease import Numbered, number_of
+from quorate.primitives.types.kv.machine import HEAD, READ_MAX, STEPS_MAX, Step
+from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.records import U32, U64
+
+BEYOND: Final = b"\xff"
+"""It follows all keys. A step about a range must have an end."""
+
+
+@dataclass(frozen=True, slots=True)
+class KvEntry:
+    """The value of a key, with its revisions and its lease."""
+
+    value: Value
+    """A ``quorate.Unreadable`` if the stored bytes are no value."""
+    revision: int
+    """The revision of the change that set the value: etcd's ``mod_revision``."""
+    created: int
+    """The revision of the change that created the entry: etcd's ``create_revision``."""
+    changes: int
+    """How often the value was set since then, from 1 on: etcd's ``version``."""
+    lease: int | None
+    """The number of the lease with which the entry ends, or None."""
+
+
+def entry_of(shown: bytes) -> KvEntry:
+    """Decodes an entry as the state machine answers it."""
+    (revision,), (created, changes, lease) = U64.unpack_from(shown), HEAD.unpack_from(shown, U64.size)
+    return KvEntry(value_of(shown), revision, created, changes, lease or None)
+
+
+def value_of(shown: bytes) -> Any:
+    """Decodes the value of an entry as the state machine answers it."""
+    return read_value(stored_value(shown))
+
+
+def stored_value(shown: bytes) -> bytes:
+    """The stored bytes of that value."""
+    return shown[U64.size + HEAD.size :]
+
+
+@dataclass(frozen=True, slots=True)
+class KvPage:
+    """What a :class:`Get` of a range read."""
+
+    items: tuple[tuple[Key, KvEntry], ...]
+    """Keys with their entries, in order."""
+    more: bool
+    """Whether the range has more entries: the limit was reached. Or a compaction came before the client had
+    read all beyond the first 256 KiB."""
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """A condition of a transaction about the entry of ``key``: ``Check("mode", revision=7)``.
+
+    Give at least one of the others; all of them have to hold. ``relation`` says how the entry's own numbers
+    relate to the given ones: ``=``, ``!=``, ``<`` or ``>``. So ``Check("mode", changes=5, relation="<")``
+    holds if the entry was set less than five times. If there is no entry, its numbers are 0.
+    """
+
+    key: Key
+    exists: bool | None = None
+    """Whether there has to be an entry."""
+    value: Value = ...
+    """Its value, with the relations ``=`` and ``!=``. The order of dicts' keys does not matter."""
+    revision: int | None = None
+    """The revision of its last change, as :meth:`Kv.entry` and :meth:`Kv.put` return it."""
+    created: int | None = None
+    """The revision at which it was created."""
+    changes: int | None = None
+    """How often it was set since then."""
+    lease: Numbered | int | None = None
+    """Its lease; 0: it has none."""
+    relation: Literal["=", "!=", "<", ">"] = "="
+
+
+class AnyStep:
+    """A step of a transaction: a :class:`Put`, :class:`Remove` or :class:`Get`."""
+
+    __slots__ = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Put(AnyStep):
+    """A step that sets the entry of ``key``. With ``lease``, the entry ends with it. Its result is None."""
+
+    key: Key
+    value: Value
+    lease: Numbered | int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Remove(AnyStep):
+    """A step that removes the entry of ``key``, or all entries of a range or a prefix. Its result says
+    whether there was one."""
+
+    key: Key | None = None
+    start: Key | None = None
+    end: Key | None = None
+    prefix: str | bytes | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Get(AnyStep):
+    """A step that reads the entry of ``key``, with a :class:`KvEntry` or None as its result; or the first
+    ``limit`` entries of a range or a prefix, with a :class:`KvPage`. It sees what earlier steps did."""
+
+    key: Key | None = None
+    start: Key | None = None
+    end: Key | None = None
+    prefix: str | bytes | None = None
+    limit: int = 100
+
+
+@dataclass(frozen=True, slots=True)
+class TransactionResult:
+    """What a transaction did. It is true, as in ``if result:``, if the checks held."""
+
+    held: bool
+    """Whether all checks held, so that the first steps ran and not the others."""
+    revision: int
+    """The revision of the transaction, and of the entries that it set."""
+    results: tuple[Any, ...]
+    """The results of the steps that ran, in their order."""
+
+    def __bool__(self) -> bool:
+        return self.held
+
+
+Encoded = tuple[int, bytes, bytes, int, bytes]
+"""Kind, key, end, number and value of a step; see ``kv_machine.Step``."""
+_RELATIONS: Final = ("=", "!=", "<", ">")
+
+
+def encode(
+    checks: Iterable[tuple[Check, bytes]], then: Sequence[AnyStep], otherwise: Sequence[AnyStep]
+) -> tuple[list[Any], bytes]:
+    """Returns the arguments and the body of a transaction. Each check has the encoded value that it expects,
+    if any. Raises TypeError, ValueError or TooLarge."""
+    conditions = [part for check, expected in checks for part in _encode_check(check, expected)]
+    steps = [*conditions, *map(_encode_step, (*then, *otherwise))]
+    if len(steps) > STEPS_MAX:
+        raise TooLarge(f"a transaction of {len(steps)} checks and steps; at most {STEPS_MAX} are allowed")
+    args: list[Any] = [len(conditions), len(then)]
+    for kind, key, end, number, value in steps:
+        args += (kind, key, end, number, len(value))
+    body = b"".join([step[4] for step in steps])
+    if len(body) > VALUE_BYTES_MAX:
+        raise TooLarge(f"values of {len(body)} bytes; at most {VALUE_BYTES_MAX} are allowed at once")
+    return args, body
+
+
+def _encode_check(check: Check, expected: bytes) -> list[Encoded]:
+    if check.relation not in _RELATIONS:
+        raise ValueError(f"relation is =, !=, < or >, not {check.relation!r}")
+    key, relation = encode_key(check.key), _RELATIONS.index(check.relation)
+    found: list[Encoded] = []
+    if check.exists is not None:
+        found.append((Step.CREATED + (3 if check.exists else 0), key, b"", 0, b""))
+    if check.value is not ...:
+        if relation > 1:
+            raise ValueError(f"a value is = or != another one, not {check.relation}")
+        found.append((Step.EQUAL + relation, key, b"", 0, expected))
+    for kind, name in (
+        (Step.REVISION, "revision"), (Step.CREATED, "created"), (Step.CHANGES, "changes"),
+    ):
+        number = getattr(check, name)
+        if number is not None:
+            found.append((kind + relation, key, b"", check_revision(number, name), b""))
+    if check.lease is not None:
+        found.append((Step.LEASE + relation, key, b"", number_of(check.lease), b""))
+    if not found:
+        raise ValueError(f"{check!r} says nothing: give exists, value, revision, created, changes or lease")
+    return found
+
+
+def _encode_step(step: AnyStep) -> Encoded:
+    if isinstance(step, Put):
+        return Step.PUT, encode_key(step.key), b"", number_of(step.lease), encode_value(step.value)
+    if not isinstance(step, Remove | Get):
+        raise TypeError(f"{step!r} is no step of its own")
+    kind = Step.DELETE if isinstance(step, Remove) else Step.GET
+    bounds = Bounds.chosen(step.start, step.end, step.prefix)
+    if step.key is not None:
+        if bounds != Bounds():
+            raise ValueError("a step is about a key or a range, not both")
+        return kind, encode_key(step.key), b"", 0, b""
+    number = 0
+    if isinstance(step, Get):
+        number = check_revision(step.limit, "limit")
+        if not 1 <= number <= READ_MAX:
+            raise ValueError(f"limit is 1 to {READ_MAX}, not {number}")
+    return kind, bounds.start, bounds.end or BEYOND, number, b""
+
+
+def results_of(result: bytes) -> tuple[bool, list[bytes]]:
+    """Splits the answer to a transaction: whether the checks held, and the result of each step that ran."""
+    results: list[bytes] = []
+    at = 1
+    while at < len(result):
+        end = at + U32.size + U32.unpack_from(result, at)[0]
+        results.append(result[at + U32.size : end])
+        at = end
+    return result[:1] == b"\x01", results
+
+
+def decode_result(step: AnyStep, data: bytes) -> Any:
+    """Decodes the result of a step."""
+    if isinstance(step, Put):
+        return None
+    if isinstance(step, Remove):
+        return bool(data)
+    rows, more = decode_page(data)
+    if isinstance(step, Get) and step.key is not None:
+        return entry_of(rows[0][1]) if rows else None
+    return KvPage(tuple([(read_key(key), entry_of(row)) for key, row in rows]), more)
+
+
+publish(AnyStep, Check, Get, KvEntry, KvPage, Put, Remove, TransactionResult)

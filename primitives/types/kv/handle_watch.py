@@ -1,0 +1,135 @@
+"""The watches of key spaces: from a revision, and with events about whole ranges."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from types import TracebackType
+from typing import Any, Final
+
+from quorate.primitives.errors import BadPosition, Compacted
+from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.ranges import refuse_revision_of_missing
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import EventShape, StreamEvent, WatchPort
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.versions import RANGE_REMOVED, lost, lost_text, read_range
+from quorate.primitives.types.kv.handle_steps import value_of
+from quorate.primitives.types.kv.machine import HEAD, QueryOp
+from quorate.primitives.wire.codec import Key, encode_key, read_key, read_value
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.together import shown_name
+
+
+@dataclass(frozen=True, slots=True)
+class KeyRange:
+    """Keys that were removed at once: ``if key in event.value``."""
+
+    start: Any
+    """The first key of the range; None: it begins with the first of all."""
+    end: Any
+    """The range ends before this key; None: with the last of all."""
+
+    def __contains__(self, key: Key) -> bool:
+        """Returns whether the range has the key."""
+        data = encode_key(key)
+        return (self.start is None or encode_key(self.start) <= data) and (
+            self.end is None or data < encode_key(self.end)
+        )
+
+
+_BEHIND_TEXT: Final = bytes((encode_key("")[0] + 1,))
+"""It follows the keys of the last type."""
+
+
+def _changed(data: bytes) -> Any:
+    """What an event has: the new value, or the range that was removed."""
+    if HEAD.unpack_from(data)[1]:  # The number of changes, from 1 on.
+        return read_value(data[HEAD.size :])
+    start, end = read_range(data[HEAD.size :])
+    return KeyRange(read_key(start) if start else None, read_key(end) if end < _BEHIND_TEXT else None)
+
+
+EVENTS: Final = EventShape(
+    value=_changed, key=read_key, kinds={RANGE_REMOVED: "range_removed"}, page=QueryOp.PAGE,
+    row=lambda key, row: (value_of(row), U64.unpack_from(row)[0]) if row else None,
+)
+
+
+class Changes:
+    """The events of a key space after a revision, if one is given. Without those about ranges in which the
+    watch has no keys. Implements ``WatchPort``."""
+
+    __slots__ = ("_filter", "_is_prefix", "_options", "_port", "_ref", "_revision", "_stream")
+
+    def __init__(self, port: ClientPort, revision: int | None, ref: Reference, **options: Any) -> None:
+        """``options`` are those of ``ClientPort.watch``."""
+        self._port: Final = port
+        self._ref: Final = ref
+        self._revision: Final = revision
+        self._options: Final = options
+        self._is_prefix: Final = options["key"] is None
+        self._filter: Final[bytes] = (options["prefix"] if self._is_prefix else options["key"]) or b""
+        self._stream: WatchPort = port.watch(ref, **options)
+
+    @property
+    def existed(self) -> bool:
+        return self._stream.existed
+
+    @property
+    def is_here(self) -> bool:
+        return self._stream.is_here
+
+    @property
+    def position(self) -> Position | None:
+        return self._stream.position
+
+    async def __aenter__(self) -> Changes:
+        if self._revision is not None:
+            now = await self._port.position(self._ref)
+            if now is None:
+                refuse_revision_of_missing(self._ref, self._revision)
+            else:
+                if 0 < self._revision < now.primitive.revision:
+                    raise BadPosition(
+                        f"{shown_name(self._ref.name)} was created after revision {self._revision}: it was"
+                        " deleted meanwhile; start without a revision"
+                    )
+                await self._check_lost(self._revision)
+                after = Position.at(now.cluster, now.primitive, [self._revision])
+                self._stream = self._port.watch(self._ref, **{**self._options, "after": after})
+        await self._stream.__aenter__()
+        return self
+
+    async def _check_lost(self, revision: int) -> None:
+        """Raises Compacted if the cluster has lost the revision."""
+        answer = await self._port.query(self._ref, QueryOp.OLDEST, [])
+        last = None if answer is None else lost(answer.result[2 * U64.size :], revision)
+        if last is not None:
+            raise Compacted(lost_text(revision, last))
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self._stream.__aexit__(kind, error, trace)
+
+    def pop(self) -> StreamEvent | None:
+        while (event := self._stream.pop()) is not None:
+            if self._concerns(event):
+                return event
+        return None
+
+    async def next(self) -> StreamEvent:
+        while not self._concerns(event := await self._stream.next()):
+            pass
+        return event
+
+    def _concerns(self, event: StreamEvent) -> bool:
+        """Whether the event is about a key that is watched."""
+        if event.kind != RANGE_REMOVED:
+            return True
+        start, end = read_range(event.value[HEAD.size :])
+        return start <= self._filter < end or (self._is_prefix and start.startswith(self._filter))
+
+
+publish(KeyRange)

@@ -1,0 +1,544 @@
+"""The replicated half of key spaces: transactions, earlier revisions, compaction and leases.
+
+``replicated/versions.py`` has the entries and what they were at earlier revisions, ``machine_leases.py`` the
+leases. A transaction is a list of *steps*. The first ones are checks. If all of them hold, the next ones run,
+otherwise the last.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import versions as kv_versions
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    BAD_VALUE,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    is_key,
+    within,
+)
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.versions import (
+    EVENT_ID_BYTES,
+    Bounded,
+    Busy,
+    Passing,
+    between,
+    find,
+    revision_of,
+)
+from quorate.primitives.types.kv import machine_leases as kv_leases
+from quorate.primitives.wire.limits import (
+    ENCODED_KEY_BYTES_MAX,
+    INT_MAX,
+    PAGE_BYTES_MAX,
+    PAGE_ROWS_MAX,
+    TTL_MS_MAX,
+    VALUE_BYTES_MAX,
+)
+from quorate.primitives.wire.operations import (
+    PAGE_BY_INDEX,
+    PAGE_BY_KEY,
+    WANTED_KEY,
+    Body,
+    Boolean,
+    Bytes,
+    Length,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U32, U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    TRANSACT: Final = 1
+    """``[checks, steps, (kind, key, end, number, length)…]``, body: the values one after the other. The first
+    ``checks`` steps are checks; the next ``steps`` run if all hold, and the others if not. Answers a byte, 1
+    if all held, and then for each step that ran the length (4 bytes) and the bytes of its result."""
+    COMPACT: Final = 2
+    """``[revision]``: what the entries were before that revision can no longer be read. Changes nothing if an
+    earlier call named a later revision."""
+    KEEP: Final = 3
+    """``[ms]``: compacts by itself whatever is older; 0: only COMPACT does."""
+    GRANT: Final = 4
+    """``[ttl]``: a new lease; answers its number, 8 bytes. It ends ``ttl`` ms after its last RENEW; 0: with
+    the session."""
+    RENEW: Final = 5
+    """``[lease]``. CONDITION: it has ended."""
+    REVOKE: Final = 6
+    """``[lease]``: ends it and removes its entries, many of them in slices. Answers ``kv_leases.WHOLE`` or
+    nothing. CONDITION: it has ended."""
+
+
+class Step:
+    """The kinds of a transaction's steps. ``end``, ``number`` and ``length`` are empty or 0 except where they
+    are named."""
+
+    EQUAL: Final = 1
+    """A check: the entry has the value in the body."""
+    UNEQUAL: Final = 2
+    """A check: the entry has another value than the one in the body, or does not exist."""
+    # The other checks compare with ``number``. An entry that does not exist has 0 everywhere.
+    REVISION: Final = 8
+    """A check: the revision of the last change is ``number``. One more: it is another; two more: it is less;
+    three more: it is greater."""
+    CREATED: Final = 12
+    """The same for the revision at which the entry was created."""
+    CHANGES: Final = 16
+    """The same for the number of changes since then, from 1 on."""
+    LEASE: Final = 20
+    """The same for the number of the lease."""
+    PUT: Final = 32
+    """Sets the value in the body, and ``number`` as the lease (0: none). REFUSED if the lease has ended. No
+    result."""
+    DELETE: Final = 33
+    """Removes the entry or, with ``end``, those from ``key`` to before ``end``, however many there are.
+    Results in a byte, or in nothing if there was no entry."""
+    GET: Final = 34
+    """Results in a page with the entry or, with ``end``, with up to ``number`` entries from ``key`` to before
+    ``end``."""
+
+
+class QueryOp:
+    """Queries. An entry has its revision (8 bytes), ``HEAD`` and the value; without contents only
+    the revision. A page of entries may end with a row without any content: there is no such entry, and the
+    next page begins behind that key."""
+
+    GET: Final = 1
+    """``[key, revision]``: the entry at that revision (0: now); CONDITION if there was none."""
+    SIZE: Final = 2
+    """``[start, end, revision]``: the number of entries from ``start`` to before ``end`` (empty: no bound), 8
+    bytes. If that are many, the answer has only the first ones, and then the key from which to go on."""
+    PAGE: Final = 3
+    """``[after, rows, contents]``: a page of all entries."""
+    LEASE: Final = 4
+    """``[lease]``: its time to live and what is left of it in ms, 8 bytes each; 0: it ends with a session.
+    CONDITION: it has ended."""
+    LEASES: Final = 5
+    """``[after, rows, contents]``: a page of the leases, whose keys are their numbers, 8 bytes."""
+    OLDEST: Final = 6
+    """``[]``: the oldest revision that can be read (0: any), and for how many ms earlier ones are kept (0:
+    until COMPACT), 8 bytes each. Then ``kv_versions.LOST``."""
+    LEASE_KEYS: Final = 7
+    """``[lease, after, rows, contents]``: a page of the keys of its entries."""
+    RANGE: Final = 32
+    """``[start, end, rows, contents, reverse, revision]``: a page of the entries from ``start`` to before
+    ``end`` (empty: no bound) at that revision (0: now), in order or reversed."""
+
+
+HEAD: Final = struct.Struct(">QQQ")
+"""An entry's head: the revision at which it was created, the number of changes since then, from 1 on, and the
+lease."""
+STEPS_MAX: Final = 128
+RANGES_MAX: Final = 8
+"""DELETE and GET with an end, in a transaction."""
+READ_MAX: Final = 1000
+"""Entries that a transaction reads from ranges."""
+_PASSED_MAX: Final = 3000
+"""Entries that a transaction looks at."""
+_COUNTED_MAX: Final = 5000
+"""Entries that a query counts."""
+_BOUND_BYTES_MAX: Final = ENCODED_KEY_BYTES_MAX + 1
+"""A bound may lie just behind a key."""
+_NO_HEAD: Final = HEAD.pack(0, 0, 0)
+_BAD_OP: Final = bad_op("kv")
+_TOO_MANY: Final[Result] = (
+    Code.TOO_LARGE,
+    f"a transaction has up to {RANGES_MAX} ranges and reads up to {READ_MAX} entries from them".encode(),
+)
+_BUSY: Final[Result] = (
+    Code.OVERLOADED, b"the entries of ranges that were removed just now are still being cleaned up"
+)
+
+_START: Final = Bytes("start", 0, _BOUND_BYTES_MAX)
+_END: Final = Bytes("end", 0, _BOUND_BYTES_MAX)
+_REVISION: Final = Number("revision")
+_LEASE: Final = Number("lease", 1)
+_ROWS: Final = Number("rows", 1, PAGE_ROWS_MAX)
+
+
+class _Refused(Exception):
+    """A step cannot run, so nothing of the transaction takes effect."""
+
+    def __init__(self, code: int, text: bytes) -> None:
+        self.code: Final = code
+        self.text: Final = text
+
+
+class _Step:
+    """A decoded step."""
+
+    __slots__ = ("end", "key", "kind", "number", "value")
+
+    def __init__(self, kind: int, key: bytes, end: bytes, number: int, value: bytes) -> None:
+        self.kind: Final = kind
+        self.key: Final = key
+        self.end: Final = end
+        self.number: Final = number
+        self.value: Final = value
+
+
+# --- Transactions -----------------------------------------------------------------------------------------
+
+
+def _transact(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) % 5 != 2 or not within(args[0], 0, STEPS_MAX) or not within(args[1], 0, STEPS_MAX):
+        return BAD_ARGS
+    if len(args) > 2 + 5 * STEPS_MAX or len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    checks: int = args[0]
+    last: int = checks + args[1]
+    steps: list[_Step] = []
+    taken = ranges = read = 0
+    for at in range(2, len(args), 5):
+        kind, key, end, number, length = args[at : at + 5]
+        refusal = _objection(kind, key, end, number, length, is_check=len(steps) < checks)
+        if refusal is not None:
+            return refusal
+        if taken + length > len(body):
+            return BAD_VALUE
+        steps.append(_Step(kind, key, end, number, body[taken : taken + length]))
+        taken += length
+        if end:
+            ranges += 1
+            read += number
+    if last > len(steps):
+        return BAD_ARGS
+    if taken != len(body):
+        return BAD_VALUE
+    if ranges > RANGES_MAX or read > READ_MAX:
+        return _TOO_MANY
+    held = all(_check(ctx, step) for step in steps[:checks])
+    try:
+        return _run(ctx, steps[checks:last] if held else steps[last:], held)
+    except _Refused as refused:
+        return refused.code, refused.text
+    except Busy:
+        return _BUSY
+
+
+def _objection(kind: Any, key: Any, end: Any, number: Any, length: Any, *, is_check: bool) -> Result | None:
+    """Why a step is malformed; None if it is not."""
+    if type(key) is not bytes or type(end) is not bytes or not within(number, 0, INT_MAX):
+        return BAD_ARGS
+    if not within(length, 0, VALUE_BYTES_MAX):
+        return BAD_VALUE
+    if is_check:
+        if kind == Step.EQUAL or kind == Step.UNEQUAL:
+            is_known, has_number, has_value = True, False, True
+        else:
+            is_known, has_number, has_value = within(kind, Step.REVISION, Step.LEASE + 3), True, False
+    else:
+        is_known = within(kind, Step.PUT, Step.GET)
+        has_number, has_value = kind == Step.PUT or (kind == Step.GET and bool(end)), kind == Step.PUT
+    if not is_known or (number and not has_number):
+        return BAD_ARGS
+    if bool(length) is not has_value:
+        return BAD_VALUE
+    if end:
+        is_range = kind == Step.DELETE or (kind == Step.GET and number > 0)
+        return None if is_range and _is_bound(key) and _is_bound(end) else BAD_ARGS
+    return None if is_key(key) else BAD_KEY
+
+
+def _check(ctx: Context, step: _Step) -> bool:
+    """Returns whether a check holds."""
+    row = find(ctx, step.key)
+    if step.kind == Step.EQUAL:
+        return row is not None and kv_versions.value_of(ctx, row) == step.value
+    if step.kind == Step.UNEQUAL:
+        return row is None or kv_versions.value_of(ctx, row) != step.value
+    numbers = (0, 0, 0, 0) if row is None else (revision_of(row), *HEAD.unpack(row[-HEAD.size :]))
+    what, relation = divmod(step.kind - Step.REVISION, 4)
+    found: int = numbers[what]
+    if relation == 0:
+        return found == step.number
+    if relation == 1:
+        return found != step.number
+    return found < step.number if relation == 2 else found > step.number
+
+
+def _run(ctx: Context, steps: list[_Step], held: bool) -> Result:
+    """Runs the steps, and encodes their results. Raises :class:`_Refused` and ``Busy``."""
+    passing = Passing(_PASSED_MAX)
+    parts = [b"\x01" if held else b"\x00"]
+    size = 0
+    for step in steps:
+        result = b""
+        if step.kind == Step.PUT:
+            if step.number and not kv_leases.exists(ctx, step.number):
+                raise _Refused(Code.REFUSED, f"the lease {step.number} has ended".encode())
+            _put(ctx, step)
+        elif step.kind == Step.DELETE:
+            result = b"\x01" if _delete(ctx, step, passing) else b""
+        else:
+            if size > VALUE_BYTES_MAX:
+                raise _Refused(Code.TOO_LARGE, b"the transaction reads too much: read less at a time")
+            result = _get(ctx, step, passing)
+        size += len(result)
+        parts += (U32.pack(len(result)), result)
+    return Code.OK, b"".join(parts)
+
+
+def _put(ctx: Context, step: _Step) -> None:
+    row = kv_versions.claim(ctx, step.key)
+    created, changes = ctx.revision, 0
+    if row is not None:
+        created, changes, _ = HEAD.unpack_from(row, EVENT_ID_BYTES)
+    kv_versions.put(ctx, step.key, row, HEAD.pack(created, changes + 1, step.number), step.value)
+
+
+def _delete(ctx: Context, step: _Step, passing: Passing) -> bool:
+    if step.end:
+        return kv_versions.delete_between(ctx, step.key, step.end, passing, _NO_HEAD)
+    row = kv_versions.claim(ctx, step.key)
+    if row is None:
+        return False
+    kv_versions.delete(ctx, step.key, row)
+    return True
+
+
+def _get(ctx: Context, step: _Step, passing: Passing) -> bytes:
+    if step.end:
+        rows = between(ctx, step.key, step.end, passing=passing)
+        return encode_page(_contents(ctx, rows), step.number, PAGE_BYTES_MAX)
+    row = find(ctx, step.key)
+    return encode_page([] if row is None else [(step.key, _shown(ctx, row))], 1, PAGE_BYTES_MAX)
+
+
+def _shown(view: View, row: bytes) -> bytes:
+    """Encodes an entry for an answer."""
+    return row[:8] + kv_versions.content(view, row)
+
+
+def _contents(view: View, rows: Iterator[kv_versions.Row]) -> Iterator[kv_versions.Row]:
+    for key, row in rows:
+        yield key, _shown(view, row)
+
+
+# --- Queries ----------------------------------------------------------------------------------------------
+
+
+def _unreadable(view: View, revision: Any) -> Result | None:
+    """Why the state at a revision cannot be read; None if it can."""
+    if not within(revision, 0, INT_MAX):
+        return BAD_ARGS
+    if revision > view.revision:
+        return Code.REFUSED, f"revision {revision} is not reached yet: this is {view.revision}".encode()
+    oldest = kv_versions.compacted(view)
+    if 0 < revision < oldest:
+        text = f"revision {revision} is compacted: the oldest that can be read is {oldest}"
+        return Code.COMPACTED, text.encode()
+    created = view.primitive.revision
+    if 0 < revision < created:
+        text = f"revision {revision} is from before this key space was created at {created}; read it anew"
+        return Code.COMPACTED, text.encode()
+    last = kv_versions.lost(_lost_row(view), revision) if revision else None
+    if last is not None:
+        return Code.COMPACTED, kv_versions.lost_text(revision, last).encode()
+    return None
+
+
+def _lost_row(view: View) -> bytes:
+    return view.view(kv_versions.META).get(kv_versions.LOST) or b""
+
+
+def _is_bound(item: Any) -> bool:
+    return type(item) is bytes and len(item) <= _BOUND_BYTES_MAX
+
+
+def _range(view: View, args: list[Any]) -> Result:
+    if len(args) != 6 or type(args[4]) is not bool or not asks_page(args[1:4]):
+        return BAD_ARGS
+    start, end, rows_max, values, reverse, revision = args
+    if not _is_bound(start) or not _is_bound(end):
+        return BAD_KEY
+    refusal = _unreadable(view, revision)
+    if refusal is not None:
+        return refusal
+    bounded = Bounded(between(view, start, end, revision, reverse=reverse))
+    found = _contents(view, bounded.rows()) if values else _revisions(bounded.rows())
+    page = encode_page(found, rows_max, PAGE_BYTES_MAX)
+    if bounded.reached:
+        page = b"\x01" + page[1:] + encode_page([(bounded.reached, b"")], 1, PAGE_BYTES_MAX)[1:]
+    return Code.OK, page
+
+
+def _revisions(rows: Iterator[kv_versions.Row]) -> Iterator[kv_versions.Row]:
+    for key, row in rows:
+        yield key, row[:8]
+
+
+def _get_entry(view: View, args: list[Any]) -> Result:
+    if len(args) != 2 or not is_key(args[0]):
+        return BAD_KEY
+    refusal = _unreadable(view, args[1])
+    if refusal is not None:
+        return refusal
+    row = find(view, args[0], args[1])
+    return CONDITION if row is None else (Code.OK, _shown(view, row))
+
+
+def _size(view: View, args: list[Any]) -> Result:
+    if len(args) != 3 or not _is_bound(args[0]) or not _is_bound(args[1]):
+        return BAD_ARGS
+    refusal = _unreadable(view, args[2])
+    if refusal is not None:
+        return refusal
+    count = 0
+    bounded = Bounded(between(view, args[0], args[1], args[2]))
+    for key, _ in bounded.rows():
+        if count == _COUNTED_MAX:
+            return Code.OK, U64.pack(count) + key
+        count += 1
+    return Code.OK, U64.pack(count) + (bounded.reached + b"\x00" if bounded.reached else b"")
+
+
+def _page(view: View, args: list[Any]) -> Result:
+    if not asks_page(args) or not _is_bound(args[0]):
+        return BAD_ARGS
+    after, rows_max, values = args
+    return _range(view, [after + b"\x00" if after else b"", b"", rows_max, values, False, 0])
+
+
+def _lease(view: View, args: list[Any]) -> Result:
+    if len(args) != 1 or not within(args[0], 1, INT_MAX):
+        return BAD_ARGS
+    left = kv_leases.left_ms(view, args[0])
+    return CONDITION if left is None else (Code.OK, U64.pack(left[0]) + U64.pack(left[1]))
+
+
+def _leases(view: View, args: list[Any]) -> Result:
+    if not asks_page(args) or type(args[0]) is not bytes or len(args[0]) not in (0, U64.size):
+        return BAD_ARGS
+    return Code.OK, encode_page(kv_leases.numbers(view, args[0]), args[1], PAGE_BYTES_MAX)
+
+
+def _lease_keys(view: View, args: list[Any]) -> Result:
+    if not asks_page(args[1:]) or not within(args[0], 1, INT_MAX) or not _is_bound(args[1]):
+        return BAD_ARGS
+    return Code.OK, encode_page(kv_leases.keys(view, args[0], args[1]), args[2], PAGE_BYTES_MAX)
+
+
+def _oldest(view: View, args: list[Any]) -> Result:
+    if args:
+        return BAD_ARGS
+    numbers = U64.pack(kv_versions.compacted(view)) + U64.pack(kv_versions.kept_ms(view))
+    return Code.OK, numbers + _lost_row(view)
+
+
+_QUERIES: Final = {
+    QueryOp.GET: _get_entry, QueryOp.SIZE: _size, QueryOp.PAGE: _page, QueryOp.LEASE: _lease,
+    QueryOp.LEASES: _leases, QueryOp.OLDEST: _oldest,
+    QueryOp.LEASE_KEYS: _lease_keys, QueryOp.RANGE: _range,
+}
+
+
+class _Transact(Operation):
+    """TRANSACT takes space only if one of its steps is a PUT."""
+
+    __slots__ = ()
+
+    def takes_space(self, args: list[Any], body: bytes = b"") -> bool:
+        """See :meth:`Operation.takes_space`."""
+        return not args or Step.PUT in args[len(self.arguments) :: len(self.each)]
+
+
+class KvMachine(Machine):
+    """The replicated half of :class:`Kv`."""
+
+    TYPE = 38
+    NAME = "kv"
+    KEEPS_HISTORY = True
+    OPERATIONS = Operations(
+        {
+            Op.TRANSACT: _Transact(
+                "TRANSACT", Number("checks", 0, STEPS_MAX), Number("steps", 0, STEPS_MAX),
+                each=(Number("kind", 1, Step.GET), _START, _END, Number("number"), Length(or_none=True)),
+                most=STEPS_MAX, body=Body.VALUES, space=Space.TAKES,
+            ),
+            Op.COMPACT: Operation("COMPACT", Number("revision", 1), space=Space.FREES),
+            Op.KEEP: Operation("KEEP", Number("ms", 0, TTL_MS_MAX), space=Space.NEEDED),
+            Op.GRANT: Operation("GRANT", Number("ttl", 0, TTL_MS_MAX), space=Space.TAKES),
+            Op.RENEW: Operation("RENEW", _LEASE, space=Space.NEEDED),
+            Op.REVOKE: Operation("REVOKE", _LEASE, space=Space.FREES),
+        },
+        {
+            QueryOp.GET: Operation("GET", WANTED_KEY, _REVISION),
+            QueryOp.SIZE: Operation("SIZE", _START, _END, _REVISION),
+            QueryOp.PAGE: PAGE_BY_KEY,
+            QueryOp.LEASE: Operation("LEASE", _LEASE),
+            QueryOp.LEASES: Operation("LEASES", *PAGE_BY_INDEX.arguments),
+            QueryOp.LEASE_KEYS: Operation("LEASE_KEYS", _LEASE, *PAGE_BY_KEY.arguments),
+            QueryOp.OLDEST: Operation("OLDEST"),
+            QueryOp.RANGE: Operation(
+                "RANGE", _START, _END, _ROWS, Boolean("with contents"), Boolean("reverse"), _REVISION
+            ),
+        },
+        level=LEVEL_OF_MORE_TYPES,
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if op == Op.TRANSACT:
+            return _transact(ctx, args, body)
+        if op < Op.COMPACT or op > Op.REVOKE:
+            return _BAD_OP
+        if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
+            return BAD_ARGS
+        number: int = args[0]
+        if op == Op.COMPACT:
+            if number > ctx.revision:
+                return Code.REFUSED, f"revision {number} is not reached yet: this is {ctx.revision}".encode()
+            kv_versions.compact(ctx, number)
+            return OK
+        if op == Op.KEEP or op == Op.GRANT:
+            if number > TTL_MS_MAX:
+                return BAD_ARGS
+            if op == Op.GRANT:
+                return Code.OK, U64.pack(kv_leases.grant(ctx, number))
+            kv_versions.keep(ctx, number)
+            return OK
+        if op == Op.RENEW:
+            return OK if kv_leases.renew(ctx, number) else CONDITION
+        revoked = kv_leases.revoke(ctx, number)
+        return CONDITION if revoked is None else (Code.OK, revoked)
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """TRANSACT misses its condition if its checks fail and it has no steps for that case."""
+        return Code.CONDITION if op == Op.TRANSACT and result == b"\x00" else Code.OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if body:
+            return BAD_ARGS
+        answer = _QUERIES.get(op)
+        return _BAD_OP if answer is None else answer(view, args)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Ends leases, and removes rows of revisions that clients can no longer read."""
+        if not kv_versions.timer(ctx, payload):
+            kv_leases.timer(ctx, payload)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Ends the leases that were granted to the session."""
+        return kv_leases.session_ended(ctx, session)
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Ends a lease whose number the caller never learned."""
+        if granted:
+            kv_leases.revoke(ctx, U64.unpack(granted)[0])
+        return OK

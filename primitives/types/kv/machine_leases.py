@@ -1,0 +1,173 @@
+"""The leases of key spaces (see ``machine.py``): entries that are removed together when their lease ends.
+
+A lease ends with the session that it was granted to, whose keepalives skip the log. Or it has a time to live,
+counted in log time from the last command that renewed it, with a grace after an outage (see ``lease_grace``).
+Up to ``SLICE_KEYS`` entries are removed in one command, more of them in slices.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
+from quorate.primitives.replicated.lease_grace import graced_deadline_ms
+from quorate.primitives.replicated.machine import Context, View
+from quorate.primitives.replicated.versions import ATTACHED, claim, delete, find
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.records import U64
+
+LEASES: Final = 6
+"""By number: ``_LEASE``, and unless the lease ends with a session, the handle of the timer and a byte for
+each grace since the last renewal."""
+OF_SESSIONS: Final = 7
+"""By session and lease, 8 bytes each: nothing."""
+SLICE_KEYS: Final = 150
+"""Entries that a command removes: each touches up to six rows."""
+WHOLE: Final = b"\x01"
+"""From level 9 on, ends the answer to a REVOKE that has left no entry of the lease."""
+
+_LEASE: Final = struct.Struct(">QQQ")
+"""Session, time to live in ms and deadline in log time. Either the first or the others are 0."""
+_GRACES_AT: Final = _LEASE.size + 16
+_END: Final = b"\x03"
+_REMOVE: Final = b"\x04"
+
+
+def exists(view: View, lease: int) -> bool:
+    """Returns whether the lease has not ended."""
+    return view.view(LEASES).get(U64.pack(lease)) is not None
+
+
+def left_ms(view: View, lease: int) -> tuple[int, int] | None:
+    """Returns the lease's time to live and what is left of it; 0 and 0 if it ends with a session, None if it
+    has ended."""
+    row = view.view(LEASES).get(U64.pack(lease))
+    if row is None:
+        return None
+    _, ttl_ms, deadline_ms = _LEASE.unpack_from(row)
+    return ttl_ms, max(0, deadline_ms - view.log_time_ms)
+
+
+def keys(view: View, lease: int, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the keys of the lease's entries that follow the key ``after`` (empty: all), each with
+    nothing."""
+    start = U64.pack(lease) + (after + b"\x00" if after else b"")
+    for at, _ in view.view(ATTACHED).scan(start, U64.pack(lease + 1)):
+        if find(view, at[8:]) is not None:
+            yield at[8:], b""
+
+
+def numbers(view: View, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the numbers of the leases behind ``after`` (empty: all), 8 bytes each with nothing."""
+    for lease, _ in view.view(LEASES).scan(after + b"\x00" if after else b""):
+        yield lease, b""
+
+
+def grant(ctx: Context, ttl_ms: int) -> int:
+    """Creates a lease and returns its number, the revision of the command."""
+    lease = U64.pack(ctx.revision)
+    if ttl_ms:
+        ctx.table(LEASES).put(lease, _row(ctx, lease, ttl_ms))
+    else:
+        ctx.hold()
+        ctx.table(OF_SESSIONS).put(U64.pack(ctx.session) + lease, b"")
+        ctx.table(LEASES).put(lease, _LEASE.pack(ctx.session, 0, 0))
+    return ctx.revision
+
+
+def _row(ctx: Context, lease: bytes, ttl_ms: int) -> bytes:
+    # Log time is rounded down to milliseconds, so one more keeps the lease from ending early.
+    deadline_ms = ctx.log_time_ms + ttl_ms + 1
+    return _LEASE.pack(0, ttl_ms, deadline_ms) + ctx.arm(deadline_ms, _END + lease)
+
+
+def renew(ctx: Context, number: int) -> bool:
+    """Starts the lease's time to live again. Returns False if it has ended."""
+    lease = U64.pack(number)
+    row = ctx.table(LEASES).get(lease)
+    if row is None:
+        return False
+    session, ttl_ms, _ = _LEASE.unpack_from(row)
+    if not session:
+        ctx.disarm(row[_LEASE.size : _GRACES_AT])
+        ctx.table(LEASES).put(lease, _row(ctx, lease, ttl_ms))
+    return True
+
+
+def revoked(ctx: Context, *, is_whole: bool) -> bytes:
+    """What the answer to a REVOKE ends with."""
+    return WHOLE if is_whole and ctx.level >= LEVEL_OF_LARGE_KEY_SPACES else b""
+
+
+def revoke(ctx: Context, number: int) -> bytes | None:
+    """Ends the lease. Returns what :func:`revoked` does, or None if it had ended."""
+    lease = U64.pack(number)
+    row = ctx.table(LEASES).get(lease)
+    if row is None:
+        return None
+    session = _LEASE.unpack_from(row)[0]
+    if session:
+        ctx.table(OF_SESSIONS).delete(U64.pack(session) + lease)
+        if ctx.alive(session):
+            ctx.unhold(session)
+    else:
+        ctx.disarm(row[_LEASE.size : _GRACES_AT])
+    return revoked(ctx, is_whole=_end(ctx, lease))
+
+
+def _end(ctx: Context, lease: bytes) -> bool:
+    """Removes the lease and a slice of its entries. Returns whether none is left."""
+    ctx.table(LEASES).delete(lease)
+    is_whole = _remove_entries(ctx, lease)
+    if not is_whole:
+        ctx.arm(0, _REMOVE + lease)
+    return is_whole
+
+
+def _remove_entries(ctx: Context, lease: bytes) -> bool:
+    """Removes a slice of the lease's entries. Returns whether none is left."""
+    attached = ctx.table(ATTACHED).scan(lease, U64.pack(U64.unpack(lease)[0] + 1))
+    keys = [at[8:] for at, _ in islice(attached, SLICE_KEYS)]
+    for key in keys:
+        row = claim(ctx, key)
+        if row is not None:
+            delete(ctx, key, row, EventKind.EXPIRED)
+    return len(keys) < SLICE_KEYS
+
+
+def _give_grace(ctx: Context, lease: bytes) -> bool:
+    """Moves the deadline of a lease whose timer has fired, if it gets a grace. Returns whether it did."""
+    row = ctx.table(LEASES).get(lease)
+    if row is None:
+        return False
+    _, ttl_ms, deadline_ms = _LEASE.unpack_from(row)
+    graces = row[_GRACES_AT:]
+    deadline_ms = graced_deadline_ms(ctx, ttl_ms, deadline_ms, len(graces))
+    if deadline_ms:
+        handle = ctx.arm(deadline_ms, _END + lease)
+        ctx.table(LEASES).put(lease, _LEASE.pack(0, ttl_ms, deadline_ms) + handle + graces + b"\x00")
+    return deadline_ms > 0
+
+
+def timer(ctx: Context, payload: bytes) -> None:
+    """Handles a timer armed here."""
+    lease = payload[1:]
+    if payload[:1] == _END:
+        if not _give_grace(ctx, lease):
+            _end(ctx, lease)
+    elif not _remove_entries(ctx, lease):
+        ctx.arm(0, payload)
+
+
+def session_ended(ctx: Context, session: int) -> bool:
+    """Ends a lease that was granted to the session. Returns whether there was none."""
+    start = U64.pack(session)
+    row = next(ctx.table(OF_SESSIONS).scan(start, U64.pack(session + 1)), None)
+    if row is None:
+        return True
+    ctx.table(OF_SESSIONS).delete(row[0])
+    _end(ctx, row[0][8:])
+    return False

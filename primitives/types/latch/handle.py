@@ -1,0 +1,78 @@
+"""Latches, as users call them."""
+
+from __future__ import annotations
+
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, ReadLevel, check_int64
+from quorate.primitives.public import publish
+from quorate.primitives.types.latch.machine import LatchMachine, Op, QueryOp
+from quorate.primitives.wire.records import U64
+
+
+def _checked(number: int, what: str, least: int) -> int:
+    if check_int64(number, what) < least:
+        raise ValueError(f"{what} is from {least}, not {number}")
+    return number
+
+
+class Latch(Handle):
+    """A count that clients count down, while others wait until it is 0: "go on when all five have started".
+
+    ``count`` is the first count if this call creates the latch; without it that is 1. Another handle must
+    give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            started = client.latch("documented start", count=2)
+            await started.reset()
+            assert await started.count_down() == 1
+            assert await started.count_down() == 0
+            await started.wait()
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = LatchMachine.TYPE
+    NAME = LatchMachine.NAME
+    SETTING = "count"
+    SETTING_DEFAULT = 1
+
+    __slots__ = ("_first",)
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, count: int | None = None,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        config = None if count is None else U64.pack(_checked(count, "count", 1))
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+        self._first = count or 1
+
+    async def count_down(self, n: int = 1) -> int:
+        """Lowers the count by ``n``, but not below 0, and returns what is left. At 0, all waiting calls
+        return."""
+        answer = await self._port.command(self._ref, Op.COUNT_DOWN, [_checked(n, "n", 1)])
+        return int(U64.unpack(answer.result)[0])
+
+    async def wait(self) -> None:
+        """Waits until the count is 0.
+
+        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many calls wait. A
+        cancelled call leaves nothing behind, which may take up to a second.
+        """
+        await self._port.command(self._ref, Op.WAIT, [], deferred=True)
+
+    async def count(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the count."""
+        answer = await self._port.query(self._ref, QueryOp.COUNT, [], read=read or self._read)
+        return self._first if answer is None else int(U64.unpack(answer.result)[0])
+
+    async def reset(self, count: int | None = None) -> None:
+        """Sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0."""
+        await self._port.command(self._ref, Op.RESET, [] if count is None else [_checked(count, "count", 0)])
+
+
+publish(Latch)

@@ -1,0 +1,111 @@
+"""The replicated half of latches: a count, and the commands that wait until it is 0."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
+from quorate.primitives.replicated.gate import Gate
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.operations import Number, Operation, Operations, Space
+from quorate.primitives.wire.records import U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    COUNT_DOWN: Final = 1
+    """``[n]``: answers the count that is left, 8 bytes."""
+    WAIT: Final = 2
+    """``[]``: the reply is deferred until the count is 0."""
+    RESET: Final = 3
+    """``[count]``, or ``[]`` for the count that the latch was created with."""
+
+
+class QueryOp:
+    """Queries."""
+
+    COUNT: Final = 1
+    """``[]``; 8 bytes."""
+
+
+_COUNT: Final = 0
+_GATE: Final = Gate(1, b"")
+_BAD_OP: Final = bad_op("latch")
+
+
+def _first(view: View) -> int:
+    """The count that the latch was created with, 1 by default."""
+    return int(U64.unpack(view.config)[0]) if len(view.config) == U64.size else 1
+
+
+def _count(view: View) -> int:
+    row = view.view(_COUNT).get(b"")
+    return _first(view) if row is None else int(U64.unpack(row)[0])
+
+
+def _set(ctx: Context, count: int) -> Result:
+    """Sets the count, and answers those that wait if it is 0."""
+    data = U64.pack(count)
+    ctx.table(_COUNT).put(b"", data)
+    if not count:
+        _GATE.open(ctx)
+    return Code.OK, data
+
+
+class LatchMachine(Machine):
+    """The replicated half of :class:`Latch`."""
+
+    TYPE = 33
+    NAME = "latch"
+    OPERATIONS = Operations(
+        {
+            Op.COUNT_DOWN: Operation("COUNT_DOWN", Number("n", 1), space=Space.FREES),
+            Op.WAIT: Operation("WAIT", deferred=True, space=Space.NEEDED),
+            Op.RESET: Operation("RESET", Number("count"), optional=1, space=Space.NEEDED),
+        },
+        {QueryOp.COUNT: Operation("COUNT")},
+        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if op not in (Op.COUNT_DOWN, Op.WAIT, Op.RESET):
+            return _BAD_OP
+        if body or len(args) > 1 or (args and not within(args[0], 0, INT_MAX)):
+            return BAD_ARGS
+        if op == Op.RESET:
+            return _set(ctx, args[0] if args else _first(ctx))
+        if len(args) != (op == Op.COUNT_DOWN):
+            return BAD_ARGS
+        count = _count(ctx)
+        if op == Op.COUNT_DOWN:
+            return _set(ctx, max(0, count - args[0]))
+        return _GATE.wait(ctx) if count else OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers COUNT."""
+        if op != QueryOp.COUNT or args or body:
+            return _BAD_OP
+        return Code.OK, U64.pack(_count(view))
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether the latch is closed."""
+        return _count(view) > 0
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to answer those that waited."""
+        _GATE.timer(ctx, payload)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Removes a slice of the session's waiters."""
+        return _GATE.drop(ctx, session)[1]
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a waiter."""
+        if granted is None:
+            _GATE.withdraw(ctx, waiter)
+        return OK

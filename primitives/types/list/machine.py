@@ -1,0 +1,320 @@
+"""The replicated half of lists.
+
+An element is the id of the event that set it, whose value is kept for it. The ids are in a sequence of blocks
+(see ``sequence``), so that a command touches few rows, however long the list is. Clearing raises the
+incarnation that the blocks' keys begin with, and removes the old blocks in slices.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_VALUE,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    cut,
+    within,
+)
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.types.list.machine_sequence import ITEM_BYTES, Sequence, Shape, items_of
+from quorate.primitives.wire.codec import equals
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PAGE_BYTES_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.operations import (
+    CLEAR,
+    INDEX,
+    PAGE_BY_INDEX,
+    SIZE,
+    Body,
+    Bytes,
+    Length,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+INSERT_MANY_MAX: Final = 200
+"""Elements of one command."""
+FIND_MAX: Final = 2000
+"""Elements that one query compares."""
+SLICE_BLOCKS: Final = 10
+"""Cleared blocks that one slice removes, each of up to 64 elements."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs. An index below 0 counts from the end."""
+
+    INSERT: Final = 1
+    """``[index, length, ...]``, body: the values, which are inserted before the element at ``index``. An
+    index out of range means the nearest end."""
+    APPEND: Final = 2
+    """``[length, ...]``, body: the values."""
+    SET: Final = 3
+    """``[index]``, body: the value. This and the following answer CONDITION if there is no such element."""
+    REMOVE: Final = 4
+    """``[index]`` or ``[index, event_id]``: only if the element has that event id. Answers the value."""
+    CLEAR: Final = 5
+    """``[]``."""
+
+
+class QueryOp:
+    """Queries. An element is answered as its event id (10 bytes, which begin with the revision) and value."""
+
+    GET: Final = 1
+    """``[index]``; CONDITION if there is no such element."""
+    SIZE: Final = 2
+    """``[]``; 8 bytes."""
+    PAGE: Final = 3
+    """``[after, rows, values]``: a page of the elements after the index ``after``, 8 bytes (empty: all); see
+    ``pages``."""
+    FIND: Final = 4
+    """``[start]``, body: a value. Searches up to ``FIND_MAX`` elements from ``start`` on. Answers the index
+    (8 bytes) and event id of the first with this value, or only the index where to continue; CONDITION at the
+    end."""
+
+
+INSERTED: Final = 16
+"""The kind of the event when an element is inserted, which raises the indexes after it."""
+
+_STATE_TABLE: Final = 0
+_BLOCKS: Final = 1
+"""Incarnation and number, 8 bytes each → block."""
+
+_STATE: Final = struct.Struct(">Q?QQQ")
+_BAD_OP: Final = bad_op("list")
+
+
+class _State(NamedTuple):
+    """The one row of ``_STATE_TABLE``."""
+
+    incarnation: int = 0
+    dropping: bool = False
+    """Whether a timer is armed to remove cleared blocks."""
+    shape: Shape = Shape()
+
+
+def _state(view: View) -> _State:
+    row = view.view(_STATE_TABLE).get(b"")
+    if row is None:
+        return _State()
+    incarnation, dropping, *shape = _STATE.unpack(row)
+    return _State(incarnation, dropping, Shape(*shape))
+
+
+def _save(ctx: Context, state: _State) -> None:
+    ctx.table(_STATE_TABLE).put(b"", _STATE.pack(state.incarnation, state.dropping, *state.shape))
+
+
+def _sequence(view: View, state: _State) -> Sequence:
+    return Sequence(view.view(_BLOCKS), U64.pack(state.incarnation), state.shape)
+
+
+def _finish(ctx: Context, state: _State, sequence: Sequence) -> None:
+    sequence.save(ctx.table(_BLOCKS))
+    if sequence.shape != state.shape:
+        _save(ctx, state._replace(shape=sequence.shape))
+
+
+def _value(view: View, event_id: bytes) -> bytes:
+    value = view.event(event_id)
+    if value is None:
+        raise InvariantViolation("an element without the event that set it")
+    return value
+
+
+def _at(index: int, size: int) -> int | None:
+    """Returns the index counted from the start, or None if there is no such element."""
+    index = index + size if index < 0 else index
+    return index if 0 <= index < size else None
+
+
+def _insert(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if not args or not within(args[0], INT_MIN, INT_MAX):
+        return BAD_ARGS
+    values = cut(body, args[1:], INSERT_MANY_MAX)
+    if not isinstance(values, list):
+        return values
+    state = _state(ctx)
+    size = state.shape.size
+    index = args[0] + size if args[0] < 0 else args[0]
+    return _put_in(ctx, state, min(max(index, 0), size), values)
+
+
+def _append(ctx: Context, args: list[Any], body: bytes) -> Result:
+    values = cut(body, args, INSERT_MANY_MAX)
+    if not isinstance(values, list):
+        return values
+    state = _state(ctx)
+    return _put_in(ctx, state, state.shape.size, values)
+
+
+def _put_in(ctx: Context, state: _State, index: int, values: list[bytes]) -> Result:
+    if values:
+        sequence = _sequence(ctx, state)
+        for at, value in enumerate(values, index):
+            sequence.insert(at, ctx.emit(INSERTED, U64.pack(at), value, kept=True))
+        _finish(ctx, state, sequence)
+    return OK
+
+
+def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not within(args[0], INT_MIN, INT_MAX):
+        return BAD_ARGS
+    if not body:
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    state = _state(ctx)
+    index = _at(args[0], state.shape.size)
+    if index is None:
+        return CONDITION
+    sequence = _sequence(ctx, state)
+    before = sequence.get(index)
+    event_id = ctx.emit(EventKind.PUT, U64.pack(index), body, previous=before, kept=True)
+    sequence.replace(index, event_id)
+    _finish(ctx, state, sequence)
+    return OK
+
+
+def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) not in (1, 2) or not within(args[0], INT_MIN, INT_MAX):
+        return BAD_ARGS
+    if len(args) == 2 and type(args[1]) is not bytes:
+        return BAD_ARGS
+    state = _state(ctx)
+    index = _at(args[0], state.shape.size)
+    if index is None:
+        return CONDITION
+    sequence = _sequence(ctx, state)
+    if len(args) == 2 and sequence.get(index) != args[1]:
+        return CONDITION
+    event_id = sequence.remove(index)
+    value = _value(ctx, event_id)
+    ctx.emit(EventKind.REMOVED, U64.pack(index), previous=event_id)
+    _finish(ctx, state, sequence)
+    return Code.OK, value
+
+
+def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    state = _state(ctx)
+    if state.shape.size:
+        if not state.dropping:
+            ctx.arm(0, b"")
+        ctx.emit(EventKind.CLEARED, b"")
+        _save(ctx, _State(state.incarnation + 1, True))
+    return OK
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.INSERT: _insert,
+    Op.APPEND: _append,
+    Op.SET: _set,
+    Op.REMOVE: _remove,
+    Op.CLEAR: _clear,
+}
+
+
+class ListMachine(Machine):
+    """The replicated half of :class:`List`."""
+
+    TYPE = 23
+    NAME = "list"
+    OPERATIONS = Operations(
+        {
+            Op.INSERT: Operation(
+                "INSERT", INDEX, each=(Length(),), most=INSERT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+            ),
+            Op.APPEND: Operation(
+                "APPEND", each=(Length(),), most=INSERT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+            ),
+            Op.SET: Operation("SET", INDEX, body=Body.VALUE, space=Space.TAKES),
+            Op.REMOVE: Operation(
+                "REMOVE", INDEX, Bytes("mark", ITEM_BYTES, ITEM_BYTES), optional=1, space=Space.FREES
+            ),
+            Op.CLEAR: CLEAR,
+        },
+        {
+            QueryOp.GET: Operation("GET", INDEX),
+            QueryOp.SIZE: SIZE,
+            QueryOp.PAGE: PAGE_BY_INDEX,
+            QueryOp.FIND: Operation("FIND", Number("start"), body=Body.VALUE),
+        },
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command = _COMMANDS.get(op)
+        return _BAD_OP if command is None else command(ctx, args, body)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        state = _state(view)
+        if op == QueryOp.FIND:
+            if len(args) != 1 or not within(args[0], 0, INT_MAX) or not body:
+                return BAD_ARGS
+            return self._find(view, state, args[0], body)
+        if body:
+            return BAD_ARGS
+        if op == QueryOp.SIZE:
+            return BAD_ARGS if args else (Code.OK, U64.pack(state.shape.size))
+        if op == QueryOp.PAGE:
+            return self._page(view, state, args)
+        if op != QueryOp.GET:
+            return _BAD_OP
+        if len(args) != 1 or not within(args[0], INT_MIN, INT_MAX):
+            return BAD_ARGS
+        index = _at(args[0], state.shape.size)
+        if index is None:
+            return CONDITION
+        event_id = _sequence(view, state).get(index)
+        return Code.OK, event_id + _value(view, event_id)
+
+    def _find(self, view: View, state: _State, start: int, value: bytes) -> Result:
+        index = start
+        for event_id in islice(_sequence(view, state).walk(start), FIND_MAX):
+            if equals(_value(view, event_id), value):
+                return Code.OK, U64.pack(index) + event_id
+            index += 1
+        return CONDITION if index >= state.shape.size else (Code.OK, U64.pack(index))
+
+    def _page(self, view: View, state: _State, args: list[Any]) -> Result:
+        if not asks_page(args):
+            return BAD_ARGS
+        after, rows_max, values = args
+        if type(after) is not bytes or len(after) not in (0, U64.size):
+            return BAD_ARGS
+        start = int(U64.unpack(after)[0]) + 1 if after else 0
+
+        def rows() -> Iterator[tuple[bytes, bytes]]:
+            for index, event_id in enumerate(_sequence(view, state).walk(start), start):
+                yield U64.pack(index), event_id + _value(view, event_id) if values else b""
+
+        return Code.OK, encode_page(rows(), rows_max, PAGE_BYTES_MAX)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Removes a slice of cleared blocks."""
+        state = _state(ctx)
+        blocks = ctx.table(_BLOCKS)
+        cleared = list(islice(blocks.scan(b"", U64.pack(state.incarnation)), SLICE_BLOCKS))
+        for key, row in cleared:
+            blocks.delete(key)
+            for event_id in items_of(row):
+                ctx.release(event_id)
+        if len(cleared) == SLICE_BLOCKS:
+            ctx.arm(0, b"")
+        else:
+            _save(ctx, state._replace(dropping=False))

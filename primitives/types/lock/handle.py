@@ -1,0 +1,363 @@
+"""Locks, as users call them."""
+
+from __future__ import annotations
+
+import weakref
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
+from types import TracebackType
+from typing import Final
+
+import anyio
+
+from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.handles.callers import OpenBlocks, current_callers
+from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    Cancellable,
+    ClientPort,
+    Guard,
+    Handle,
+    Lease,
+    LeaseState,
+    ReadLevel,
+    together,
+)
+from quorate.primitives.handles.holding import Acquirer, Held, Holder
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.public import publish
+from quorate.primitives.types.lock.machine import HOLDING, LockMachine, Op, QueryOp
+from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.ids import Revision
+from quorate.primitives.wire.records import U64, Answer
+
+
+class _Entries:
+    """The grants of one caller that holds a reentrant lock. The last one to end releases the lock."""
+
+    __slots__ = ("_grants", "_made", "_of_client", "_place", "lease", "token")
+
+    def __init__(self, of_client: dict[_Place, _Entries], place: _Place, token: int, lease: Lease) -> None:
+        of_client[place] = self
+        self._of_client: Final = of_client
+        self._place: Final = place
+        self._grants: Final[set[int]] = set()
+        """The numbers of the grants that are not released. A grant that the caller dropped stays."""
+        self._made = 0
+        self.token: Final = token
+        self.lease: Final = lease
+
+    def join(self) -> int:
+        """Adds a grant and returns its number."""
+        self._made += 1
+        self._grants.add(self._made)
+        return self._made
+
+    def leave(self, number: int) -> bool:
+        """Removes the grant of that number. Returns whether none is left. May be repeated."""
+        self._grants.discard(number)
+        if not self._grants and self._of_client.get(self._place) is self:
+            del self._of_client[self._place]
+        return not self._grants
+
+
+_REENTRANT: Final = "the client counts the grants of a reentrant lock: open it without reentrant=True"
+_SEVERAL: Final = "it concerns several locks: give a step for each"
+_Place = tuple[str, str, object]
+"""Namespace and name of a lock, and a weak reference to the caller that holds it."""
+_ENTERED: Final[weakref.WeakKeyDictionary[ClientPort, dict[_Place, _Entries]]] = weakref.WeakKeyDictionary()
+"""By client: the tasks and threads that are in reentrant locks."""
+
+
+class Grant(Held):
+    """A lock that this client holds until it releases it or loses its lease.
+
+    ``async with grant:`` runs a block and then releases the lock; see :class:`Lock`. A grant can be entered
+    once.
+    """
+
+    WHAT = "the lock"
+
+    __slots__ = ("_entries", "_number")
+
+    def __init__(
+        self, port: ClientPort, ref: Reference, token: int, lease: Lease, entries: _Entries | None = None
+    ) -> None:
+        super().__init__(port, ref, token, lease)
+        self._entries: Final = entries
+        self._number: Final = 0 if entries is None else entries.join()
+
+    async def _send_release(self) -> Answer:
+        if self._entries is not None:
+            not_in_transactions(self._port, _REENTRANT)
+        if self._entries is not None and not self._entries.leave(self._number):
+            return Answer(Code.OK, Revision(0), b"")
+        return await self._port.command(self._ref, Op.RELEASE, [self.token], carry_on=True)
+
+    def _release_lease(self) -> None:
+        super()._release_lease()
+        if self._entries is not None:
+            self._entries.leave(self._number)
+
+
+class Lock(Handle, Acquirer[Grant]):
+    """One holder at a time among all clients of the cluster, first come, first served.
+
+    ``async with client.lock("name") as grant:`` holds the lock for a block. If the client cannot reach the
+    cluster for its session timeout, it loses its lease: the block is cancelled and SessionLost raised, unless
+    the block raised another error. Leaving the block releases the lock. In a cancelled block that may take up
+    to a second.
+
+    Only the fencing token, ``grant.token``, protects a resource outside the cluster: send it along, and have
+    the resource reject lower tokens.
+
+    Many tasks may use one handle, and exclude each other. A task that acquires the lock twice waits for
+    itself, unless both handles are ``reentrant``: then it gets the lock again at once, with the same token,
+    and the lock is free when each of its grants is released.
+
+    ``delay`` protects resources that do not check tokens: if the client's session ends before the release,
+    the lock stays closed for this many seconds. A client that was cut off has that time to notice.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            lock = client.lock("documented lock")
+            async with lock as grant:
+                assert (await lock.holder()).token == grant.token
+                assert await lock.try_acquire() is None
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = LockMachine.TYPE
+    NAME = LockMachine.NAME
+
+    __slots__ = ("_blocks", "_delay_ms", "_reentrant")
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, reentrant: bool = False,
+        delay: float | None = None, read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+        self._reentrant: Final = reentrant
+        self._delay_ms: Final = to_ttl_ms(delay, "delay")
+        self._blocks = OpenBlocks()
+
+    async def _ask(self, *, wait: bool) -> Grant | None:
+        if not self._reentrant:
+            granted = await self._acquire(wait=wait)
+            return None if granted is None else Grant(self._port, self._ref, *granted)
+        not_in_transactions(self._port, _REENTRANT)
+        places = [(self.namespace, self._ref.name, weakref.ref(caller)) for caller in current_callers()]
+        of_client = _ENTERED.setdefault(self._port, {})
+        held = (of_client[place] for place in places if place in of_client)
+        entries = next((one for one in held if one.lease.state != LeaseState.LOST), None)
+        if entries is None:
+            granted = await self._acquire(wait=wait)
+            if granted is None:
+                return None
+            entries = _Entries(of_client, places[-1], *granted)
+        return Grant(self._port, self._ref, entries.token, entries.lease, entries)
+
+    async def _acquire(self, *, wait: bool) -> tuple[int, Lease] | None:
+        """Asks the cluster for the lock. Returns the token, and the lease that it depends on."""
+        if self._delay_ms:
+            args = [wait, self._delay_ms]
+            answer = await self._port.command(self._ref, Op.ACQUIRE_DELAYED, args, deferred=True)
+        else:
+            op = Op.ACQUIRE if wait else Op.TRY_ACQUIRE
+            answer = await self._port.command(self._ref, op, [], deferred=True)
+        if answer.code != Code.OK:
+            return None
+        return int(U64.unpack(answer.result)[0]), self._port.lease(self._ref)
+
+    async def holder(self, *, read: ReadLevel | None = None) -> Holder | None:
+        """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""
+        answer = await self._port.query(self._ref, QueryOp.HOLDER, [], read=read or self._read)
+        if answer is None or answer.code != Code.OK:
+            return None
+        return Holder(*HOLDING.unpack(answer.result))
+
+    async def waiting(self, *, read: ReadLevel | None = None) -> int:
+        """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
+        ends."""
+        answer = await self._port.query(self._ref, QueryOp.WAITING, [], read=read or self._read)
+        return 0 if answer is None else int(U64.unpack(answer.result)[0])
+
+
+class _Leases:
+    """The leases of several grants, as one that is lost with the first of them."""
+
+    def __init__(self, leases: Sequence[Lease]) -> None:
+        self._leases: Final = leases
+
+    @property
+    def state(self) -> str:
+        states = [lease.state for lease in self._leases]
+        worst = (LeaseState.LOST, LeaseState.SUSPENDED)
+        return next((state for state in worst if state in states), LeaseState.CONNECTED)
+
+    @property
+    def is_deleted(self) -> bool:
+        return any(lease.is_deleted for lease in self._leases)
+
+    def remaining(self) -> float:
+        return min(lease.remaining() for lease in self._leases)
+
+    def guard(self, scope: Cancellable) -> Guard:
+        return _Guards([lease.guard(scope) for lease in self._leases])
+
+    def hold(self) -> None:
+        for lease in self._leases:
+            lease.hold()
+
+    def release(self) -> None:
+        for lease in self._leases:
+            lease.release()
+
+
+class _Guards:
+    """Cancels a scope when the first of several leases is lost."""
+
+    def __init__(self, guards: Sequence[Guard]) -> None:
+        self._guards: Final = guards
+        self._entered: Final = ExitStack()
+
+    @property
+    def lost(self) -> bool:
+        return any(guard.lost for guard in self._guards)
+
+    def __enter__(self) -> Guard:
+        for guard in self._guards:
+            self._entered.enter_context(guard)
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        self._entered.__exit__(kind, error, trace)
+
+
+class HeldLocks(Held):
+    """Several locks that this client holds until it releases them together, or loses the lease of one.
+
+    ``async with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once. If
+    one lock is lost, ``release()`` releases the others and returns False.
+
+    Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
+    protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
+    which a resource that has seen ``token`` would reject.
+    """
+
+    WHAT = "one of the locks"
+
+    __slots__ = ("_grants", "tokens")
+
+    def __init__(self, port: ClientPort, grants: Sequence[Grant]) -> None:
+        leases = _Leases([grant._lease for grant in grants])
+        super().__init__(port, grants[0]._ref, max(grant.token for grant in grants), leases)
+        for grant in grants:
+            grant._release_lease()  # This object holds the leases from now on.
+        self._grants: Final = grants
+        self.tokens: Final[Mapping[str, int]] = {grant._ref.name: grant.token for grant in grants}
+        """The fencing token of each lock, by its name."""
+
+    @property
+    def _called(self) -> str:
+        return ", ".join(self.tokens)
+
+    async def release(self) -> bool:
+        """If one lock is lost, releases the others.
+
+        :meta private:
+        """
+        if self.lost:
+            not_in_transactions(self._port, _SEVERAL)
+            await together([grant.release for grant in self._grants])
+            self._release_lease()
+            return False
+        return await super().release()
+
+    async def _send_release(self) -> Answer:
+        not_in_transactions(self._port, _SEVERAL)
+        # Together, so that a cancelled caller has sent all of them.
+        answers = await together([grant._send_release for grant in self._grants])
+        return next((answer for answer in answers if answer.code != Code.OK), answers[0])
+
+
+class Locks(Acquirer[HeldLocks]):
+    """Several locks, acquired all or none.
+
+    ``async with client.locks("a", "b") as held:`` waits for them and holds them for a block. If the client
+    loses the lease of one, the block is cancelled and SessionLost raised, unless the block raised another
+    error. Leaving the block releases all.
+
+    Every client acquires them in the order of their names, whatever the order in the call, so callers never
+    wait for each other in a circle. While a call waits for one lock, it holds those before it. Programs that
+    hold one of them and then acquire another by itself must keep to that order, too.
+
+    They are the same locks as those of ``client.lock``.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            async with client.locks("documented from", "documented to") as held:
+                assert held.tokens.keys() == {"documented from", "documented to"}
+                assert await client.lock("documented to").try_acquire() is None
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    __slots__ = ("_blocks", "_locks", "_port")
+
+    def __init__(
+        self, port: ClientPort, namespace: str, names: Sequence[str], delay: float | None = None
+    ) -> None:
+        locks = [Lock(port, namespace, name, delay=delay) for name in names]
+        by_name = {lock._ref.name: lock for lock in locks}
+        if not by_name:
+            raise ValueError("no lock is named")
+        self._port: Final = port
+        self._locks: Final = [by_name[name] for name in sorted(by_name)]
+        self._blocks = OpenBlocks()
+
+    async def _ask(self, *, wait: bool) -> HeldLocks | None:
+        grants: list[Grant] = []
+        try:
+            for lock in self._locks:
+                if not await self._add(grants, lock, wait=wait):
+                    await together([grant.release for grant in grants])
+                    return None
+            return HeldLocks(self._port, grants)
+        except BaseException as error:
+            with anyio.CancelScope(shield=True):  # Each takes a second at most.
+                await together([partial(grant._release_after_error, error) for grant in grants])
+            raise
+
+    async def _add(self, grants: list[Grant], lock: Lock, *, wait: bool) -> bool:
+        """Acquires one more lock. Returns False if ``wait`` is False and it is not free. Raises SessionLost
+        if one of ``grants`` is lost meanwhile."""
+        added = None
+        with anyio.CancelScope() as scope, _Leases([grant._lease for grant in grants]).guard(scope) as guard:
+            added = await lock._ask(wait=wait)
+        if added is not None:
+            grants.append(added)
+        if guard.lost:
+            raise SessionLost(f"the lease of a lock was lost while waiting for {lock.name!r}")
+        return added is not None
+
+    def __repr__(self) -> str:
+        return f"<locks {', '.join(lock.name for lock in self._locks)}>"
+
+
+publish(Grant, HeldLocks, Lock, Locks)

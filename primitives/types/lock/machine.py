@@ -1,0 +1,375 @@
+"""The replicated half of locks, and of the locks of a map's keys.
+
+A grant is the number of a session, and a token, which is the revision of the command that granted the lock.
+Readers check whether the session is alive, so the log entry that ends a session releases its locks at once.
+Holding a lock and waiting for one both count as holds of the session.
+
+The command that releases a lock grants it to the first waiter whose session is alive. If it meets many
+waiters of ended sessions, a timer continues, and no newcomer can overtake the waiters meanwhile. A free lock
+has no rows.
+
+A grant may have a delay. If its session ends before the release, the lock stays closed for that long.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_LOCK_DELAYS
+from quorate.primitives.replicated.arguments import BAD_ARGS, within
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.limits import LOCK_IDLE_MS, TTL_MS_MAX
+from quorate.primitives.wire.operations import TOKEN, Boolean, Number, Operation, Operations, Space
+from quorate.primitives.wire.records import U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    ACQUIRE: Final = 1
+    """``[]``; answers the token as 8 bytes, deferred if the lock is taken."""
+    TRY_ACQUIRE: Final = 2
+    """``[]``; answers the token, or CONDITION if the lock is held or waited for."""
+    RELEASE: Final = 3
+    """``[token]``; CONDITION if that grant, of this session, does not hold the lock."""
+    ACQUIRE_DELAYED: Final = 4
+    """``[wait, delay in ms]``: like ACQUIRE or, without ``wait``, TRY_ACQUIRE. If the session ends before the
+    release, the lock stays closed for that long."""
+
+
+class QueryOp:
+    """Queries."""
+
+    HOLDER: Final = 1
+    """``[]``; answers number of session and token, 8 bytes each, or CONDITION if the lock is free."""
+    WAITING: Final = 2
+    """``[]``; answers the number of calls that wait, 8 bytes."""
+
+
+TABLES: Final = 4
+"""The number of tables that locks take."""
+SLICE_HELD: Final = 4
+"""Locks of an ended session that one command passes on."""
+
+HOLDING: Final = struct.Struct(">QQ")
+"""A holder's session number and token."""
+_STATE: Final = struct.Struct(">QQQI")
+_DELAY: Final = struct.Struct(">QQ")
+"""Follows if one of the two is not 0."""
+_LENGTH: Final = struct.Struct(">H")
+_CONDITION: Final[Result] = (Code.CONDITION, b"")
+_PENDING: Final[Result] = (Code.PENDING, b"")
+_BAD: Final[Result] = (Code.BAD_REQUEST, b"not an operation of a lock")
+_BAD_TOKEN: Final[Result] = (Code.BAD_REQUEST, b"not a lock's token")
+_OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait for this lock")
+
+
+class _State(NamedTuple):
+    """A lock's row."""
+
+    session: int = 0
+    """The holder's session; 0: the lock is free."""
+    token: int = 0
+    """The token of the last grant."""
+    served: int = 0
+    """The ticket of the last waiter that left the head of the line."""
+    waiting: int = 0
+    """The number of waiters, including those of ended sessions."""
+    delay_ms: int = 0
+    """How long the lock stays closed if the holder's session ends."""
+    closed_until_ms: int = 0
+    """The log time until which it is closed, after that has happened."""
+
+
+class Locks:
+    """The locks of a partition, in ``TABLES`` tables from ``first`` on.
+
+    A lock's name is any bytes, at most 65,535 of them. A place in the line is the length of the name, the
+    name, and the ticket, which is the revision of the command that asked. The payloads of timers begin with
+    ``timer``.
+    """
+
+    __slots__ = ("_held_table", "_line", "_states_table", "_timer")
+
+    def __init__(self, first: int, timer: bytes = b"") -> None:
+        self._states_table: Final = first
+        """Name of a lock → :class:`_State`."""
+        self._held_table: Final = first + 1
+        """Session and token → name of the lock that they hold."""
+        self._line: Final = Line(first + 2)
+        self._timer: Final = timer
+
+    def acquire(self, ctx: Context, name: bytes, *, wait: bool, delay_ms: int = 0) -> Result:
+        """Grants the lock and answers the token, 8 bytes. If the lock is held, closed or waited for, the
+        reply is deferred with ``wait``, otherwise CONDITION."""
+        state = self._state(ctx, name)
+        if state.delay_ms and not ctx.alive(state.session):
+            state = self._close(ctx, name, state)
+        # While there are waiters, a newcomer must not overtake them, even if the lock is free for a moment.
+        if not state.waiting and not self._is_taken(ctx, state) and ctx.use():
+            ctx.hold()
+            return Code.OK, self._grant(ctx, name, state.token, ctx.session, ctx.revision, 0, delay_ms)
+        if not wait:
+            return _CONDITION
+        if state.waiting >= WAITERS_MAX:
+            return _OVERLOADED
+        self._line.join(ctx, _place(name, ctx.revision), U64.pack(delay_ms) if delay_ms else b"")
+        self._save(ctx, name, state._replace(waiting=state.waiting + 1))
+        return _PENDING
+
+    def release(self, ctx: Context, name: bytes, session: int, token: int) -> Result:
+        """Releases the lock. CONDITION if that session and token do not hold it."""
+        state = self._state(ctx, name)
+        if state.session != session or state.token != token:
+            return _CONDITION
+        ctx.table(self._held_table).delete(U64.pack(session) + U64.pack(token))
+        ctx.unhold(session)
+        self._pass_on(ctx, name, state, SLICE_WAITERS)
+        return OK
+
+    def holder(self, view: View, name: bytes) -> tuple[int, int] | None:
+        """Returns the holder's session number and token, or None."""
+        state = self._state(view, name)
+        if not state.session or not view.alive(state.session):
+            return None
+        return state.session, state.token
+
+    def waiting(self, view: View, name: bytes) -> int:
+        """Returns how many calls wait, including those of sessions that have just ended."""
+        return self._state(view, name).waiting
+
+    def would_wait(self, view: View, name: bytes) -> bool:
+        """Whether a call that acquires the lock would have to wait."""
+        state = self._state(view, name)
+        if state.waiting or state.closed_until_ms:
+            return True
+        return state.session != 0 and (state.delay_ms > 0 or view.alive(state.session))
+
+    def keeper(self, view: View) -> int | None:
+        """See :meth:`Machine.keeper`, but without delays."""
+        for grant, _ in view.view(self._held_table).scan():
+            return int(U64.unpack_from(grant)[0])
+        return None
+
+    def is_closed(self, view: View, name: bytes) -> bool:
+        """Whether the delay of a holder whose session has ended keeps the lock closed."""
+        return self._state(view, name).closed_until_ms > 0
+
+    def claims(self, view: View) -> Iterator[Claim]:
+        """See :meth:`Machine.claims`. The key is the lock's name."""
+        for grant, name in view.view(self._held_table).scan():
+            (session,) = U64.unpack_from(grant)
+            if view.alive(session):
+                yield Claim(session, False, "", name, U64.unpack_from(grant, U64.size)[0])
+        for entry in self._line.behind(view, b""):
+            if view.alive(entry.session):
+                name = entry.place[_LENGTH.size : -U64.size]
+                yield Claim(entry.session, True, "", name, entry.sequence)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to pass on a lock, or opens one that was closed."""
+        name = payload[len(self._timer) :]
+        state = self._state(ctx, name)
+        if (state.waiting or state.closed_until_ms) and not self._is_taken(ctx, state):
+            self._pass_on(ctx, name, state, SLICE_WAITERS)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Passes on a slice of the session's locks, and removes a slice of its waiters. Returns whether
+        nothing is left."""
+        held = ctx.table(self._held_table)
+        grants = list(islice(held.scan(U64.pack(session), U64.pack(session + 1)), SLICE_HELD))
+        for grant, name in grants:
+            held.delete(grant)
+            ctx.use()
+            state = self._state(ctx, name)
+            if state.session != session or grant[8:] != U64.pack(state.token):
+                continue
+            if state.delay_ms and not ctx.alive(session):  # A live one lets go of a lock that is deleted.
+                self._close(ctx, name, state)
+            else:
+                self._pass_on(ctx, name, state, SLICE_WAITERS // SLICE_HELD)
+        entries = self._line.drop(ctx, session)
+        for entry in entries:
+            self._leave(ctx, entry.place)
+        return len(grants) < SLICE_HELD and len(entries) < SLICE_WAITERS
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a waiter, or releases what it was granted. Does nothing if it is neither."""
+        (session,) = U64.unpack_from(waiter)
+        if granted is not None:
+            name = ctx.table(self._held_table).get(U64.pack(session) + granted)
+            if name is not None:
+                self.release(ctx, name, session, U64.unpack(granted)[0])
+            return OK
+        entry = self._line.withdraw(ctx, waiter)
+        if entry is not None:
+            self._leave(ctx, entry.place)
+        return OK
+
+    def _is_taken(self, ctx: Context, state: _State) -> bool:
+        """Whether a live session holds the lock, or the lock is closed."""
+        if state.closed_until_ms > ctx.log_time_ms:
+            return True
+        return state.session != 0 and (state.delay_ms > 0 or ctx.alive(state.session))
+
+    def _close(self, ctx: Context, name: bytes, state: _State) -> _State:
+        """Closes a lock whose holder's session has ended, until its delay is over."""
+        # Log time is rounded down to milliseconds, so one more keeps the lock from opening early.
+        until_ms = ctx.log_time_ms + state.delay_ms + 1
+        ctx.arm(until_ms, self._timer + name)
+        state = state._replace(session=0, delay_ms=0, closed_until_ms=until_ms)
+        self._save(ctx, name, state)
+        return state
+
+    def _leave(self, ctx: Context, place: bytes) -> None:
+        """Counts one waiter less for the lock of that place."""
+        name = place[_LENGTH.size : -U64.size]
+        state = self._state(ctx, name)
+        self._save(ctx, name, state._replace(waiting=state.waiting - 1))
+
+    def _grant(
+        self, ctx: Context, name: bytes, former: int, session: int, served: int, waiting: int, delay_ms: int
+    ) -> bytes:
+        """Makes ``session`` the holder and returns its token, which must be above the token ``former``.
+        The last three are as in :class:`_State`."""
+        token = ctx.revision
+        if token <= former:
+            raise InvariantViolation(f"a lock's token {token} after {former}")
+        data = U64.pack(token)
+        ctx.table(self._held_table).put(U64.pack(session) + data, name)
+        self._save(ctx, name, _State(session, token, served, waiting, delay_ms))
+        return data
+
+    def _pass_on(self, ctx: Context, name: bytes, state: _State, looks: int) -> None:
+        """Grants the free lock to the first waiter whose session is alive. After ``looks`` waiters, a timer
+        continues."""
+        served, waiting = state.served, state.waiting
+        if not ctx.use():
+            self._save(ctx, name, _State(0, state.token, served, waiting))
+            return
+        end = _place(name, (1 << 64) - 1)
+        for _ in range(min(looks, waiting)):
+            entry = self._line.first(ctx, _place(name, served), end)
+            if entry is None:
+                raise InvariantViolation(f"a lock's line lacks {waiting} waiters that it counts")
+            self._line.remove(ctx, entry)
+            waiting -= 1
+            (served,) = U64.unpack(entry.place[-U64.size :])
+            if ctx.alive(entry.session):
+                delay_ms = U64.unpack(entry.load)[0] if entry.load else 0
+                token = self._grant(ctx, name, state.token, entry.session, served, waiting, delay_ms)
+                ctx.answer(entry.waiter, (Code.OK, token))
+                return
+        self._save(ctx, name, _State(0, state.token, served, waiting))
+        if waiting:
+            ctx.arm(0, self._timer + name)
+
+    def _state(self, view: View, name: bytes) -> _State:
+        row = view.view(self._states_table).get(name)
+        if row is None:
+            return _State()
+        if len(row) == _STATE.size:
+            return _State(*_STATE.unpack(row))
+        return _State(*_STATE.unpack_from(row), *_DELAY.unpack_from(row, _STATE.size))
+
+    def _save(self, ctx: Context, name: bytes, state: _State) -> None:
+        session, token, served, waiting, delay_ms, closed_until_ms = state
+        if not session and not waiting and not closed_until_ms:
+            ctx.table(self._states_table).delete(name)
+            return
+        row = _STATE.pack(session, token, served, waiting)
+        if delay_ms or closed_until_ms:
+            row += _DELAY.pack(delay_ms, closed_until_ms)
+        ctx.table(self._states_table).put(name, row)
+
+
+def _place(name: bytes, ticket: int) -> bytes:
+    return _LENGTH.pack(len(name)) + name + U64.pack(ticket)
+
+
+_LOCKS: Final = Locks(0)
+_NAME: Final = b""
+"""The partition of a lock has one lock."""
+
+
+class LockMachine(Machine):
+    """The replicated half of :class:`Lock`."""
+
+    TYPE = 18
+    NAME = "lock"
+    HOLDS_ONLY = True
+    IDLE_MS = LOCK_IDLE_MS
+    OPERATIONS = Operations(
+        {
+            Op.ACQUIRE: Operation("ACQUIRE", deferred=True, space=Space.NEEDED),
+            Op.TRY_ACQUIRE: Operation("TRY_ACQUIRE", space=Space.NEEDED),
+            Op.RELEASE: Operation("RELEASE", TOKEN, space=Space.FREES),
+            Op.ACQUIRE_DELAYED: Operation(
+                "ACQUIRE_DELAYED", Boolean("wait"), Number("delay", 1, TTL_MS_MAX), deferred=True,
+                level=LEVEL_OF_LOCK_DELAYS,
+                space=Space.NEEDED,
+            ),
+        },
+        {QueryOp.HOLDER: Operation("HOLDER"), QueryOp.WAITING: Operation("WAITING")},
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if body:
+            return _BAD
+        if op == Op.RELEASE:
+            if len(args) != 1 or type(args[0]) is not int:
+                return _BAD_TOKEN
+            return _LOCKS.release(ctx, _NAME, ctx.session, args[0])
+        if op == Op.ACQUIRE_DELAYED:
+            if len(args) != 2 or type(args[0]) is not bool or not within(args[1], 1, TTL_MS_MAX):
+                return BAD_ARGS
+            return _LOCKS.acquire(ctx, _NAME, wait=args[0], delay_ms=args[1])
+        if args or (op != Op.ACQUIRE and op != Op.TRY_ACQUIRE):
+            return _BAD
+        return _LOCKS.acquire(ctx, _NAME, wait=op == Op.ACQUIRE)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if args or body:
+            return _BAD
+        if op == QueryOp.WAITING:
+            return Code.OK, U64.pack(_LOCKS.waiting(view, _NAME))
+        if op != QueryOp.HOLDER:
+            return _BAD
+        holder = _LOCKS.holder(view, _NAME)
+        return _CONDITION if holder is None else (Code.OK, HOLDING.pack(*holder))
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether the lock is taken."""
+        return _LOCKS.would_wait(view, _NAME)
+
+    def keeper(self, view: View) -> int | None:
+        """The holder, or 0 while its delay lasts."""
+        return 0 if _LOCKS.is_closed(view, _NAME) else _LOCKS.keeper(view)
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether its line has waiters."""
+        return _LOCKS.waiting(view, _NAME) > 0
+
+    def claims(self, view: View) -> Iterator[Claim]:
+        """The holder and those that wait."""
+        return _LOCKS.claims(view)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to pass on a lock."""
+        _LOCKS.timer(ctx, payload)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Passes on the session's lock, and removes its waiters, in slices."""
+        return _LOCKS.session_ended(ctx, session)
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a waiter, or releases the lock. Does nothing if it is neither."""
+        return _LOCKS.withdraw(ctx, waiter, granted)

@@ -1,0 +1,445 @@
+"""Logs, as users call them."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, Compacted, QuorateError, Retry, SessionLost, WatchOverflow
+from quorate.primitives.handles.gathering import check_whole
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
+from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.many import Walk, fitting, several
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.log.machine import APPEND_MAX, INFO, TRIMMED, LogMachine, Op, QueryOp
+from quorate.primitives.wire.codec import Value, check_name, encode_value, read_value
+from quorate.primitives.wire.durations import to_ms
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.together import shown_name
+
+SAVE_EVERY: Final = 100
+"""A busy consumer saves its position after this many entries."""
+
+
+class EntriesMissed(QuorateError):
+    """Entries were removed before they were read, by a trim or by the log's limits. Read again to go on with
+    the first entry that is left."""
+
+    retry = Retry.SAFE
+
+    def __init__(self, text: str, missed: int = 0, first: int = 0) -> None:
+        super().__init__(text)
+        self.missed: Final = missed
+        """The number of entries that were removed unread."""
+        self.first: Final = first
+        """The index of the first entry that is left."""
+
+
+class _Restored(Compacted):
+    """The cluster was restored from a backup, or recovered, since the last page."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogEntry:
+    """An entry of a log."""
+
+    index: int
+    """Its place in the log, from 0. It never changes."""
+    value: Value
+    """A ``quorate.Unreadable`` if the bytes are no value."""
+    revision: int
+    """The revision of its append."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogInfo:
+    """The extent and the limits of a log."""
+
+    first: int = 0
+    """The index of the first entry that is left."""
+    next: int = 0
+    """The index that the next entry gets."""
+    bytes: int = 0
+    """The size of the encoded values, approximately."""
+    max_entries: int | None = None
+    max_bytes: int | None = None
+    max_age: float | None = None
+    """What the log keeps at most, see :meth:`Log.retain`; None: no limit."""
+
+
+def _number(index: bytes) -> int:
+    return int(U64.unpack(index)[0])
+
+
+def _listed(index: bytes, row: bytes) -> tuple[Any, int]:
+    return read_value(row[U64.size :]), int(U64.unpack_from(row)[0])
+
+
+class _Pages:
+    """Iterates over the entries from the index ``next`` to the end of the log."""
+
+    __slots__ = ("_cluster", "_follows", "_level", "_may_skip", "_port", "_ref", "_rows", "_turning", "next")
+
+    def __init__(
+        self, port: ClientPort, ref: Reference, start: int, level: ReadLevel, *, may_skip: bool,
+        follows: bool = False,
+    ) -> None:
+        """``follows``: notices if the cluster is restored from a backup, which has fewer entries. New ones
+        then get the indexes of those that were lost."""
+        self._follows: Final = follows
+        self._cluster = b""
+        self._port: Final = port
+        self._ref: Final = ref
+        self._level: Final = level
+        self._may_skip = may_skip
+        """Whether entries may be missing before the next one: those before the log's beginning."""
+        self._rows: deque[tuple[bytes, bytes]] = deque()
+        self._turning: Final = Turns()
+        self.next = start
+
+    def __aiter__(self) -> _Pages:
+        """Returns itself."""
+        return self
+
+    async def __anext__(self) -> LogEntry:
+        """Returns the next entry. Raises EntriesMissed if it was removed."""
+        entry = await self.step()
+        if entry is None:
+            raise StopAsyncIteration
+        return entry
+
+    async def step(self) -> LogEntry | None:
+        """Like ``__anext__``, but returns None at the end. It may be called again when the log has grown."""
+        if not self._rows:
+            async with self._turning:
+                if not self._rows:  # Else another task has read the page.
+                    await self._turn()
+        if not self._rows:
+            return None
+        index, row = self._rows.popleft()
+        value, revision = _listed(index, row)
+        self.next = _number(index) + 1
+        return LogEntry(self.next - 1, value, revision)
+
+    async def _turn(self) -> None:
+        """Reads the next page."""
+        args = [self.next, PAGE_ROWS_MAX]
+        answer = await self._port.query(self._ref, QueryOp.READ, args, read=self._level)
+        if answer is None:
+            return
+        if self._follows:
+            await self._check_cluster()
+        first = _number(answer.result[: U64.size])
+        missed, self.next = first - self.next, max(first, self.next)
+        if missed > 0 and not self._may_skip:
+            text = (
+                f"{missed} entries of the log {shown_name(self._ref.name)} were removed before they were read"
+            )
+            raise EntriesMissed(text, missed, first)
+        self._may_skip = False
+        self._rows.extend(decode_page(answer.result[2 * U64.size :])[0])
+
+    async def _check_cluster(self) -> None:
+        position = await self._port.position(self._ref)
+        if position is not None:
+            if self._cluster and position.cluster != self._cluster:
+                raise _Restored(
+                    "the cluster was restored from a backup, or recovered: entries of the log"
+                    f" {shown_name(self._ref.name)} that were read may be lost, and new ones have their"
+                    " indexes; read it anew"
+                )
+            self._cluster = position.cluster
+
+    async def wait(self) -> None:
+        """Waits for an entry behind the end."""
+        with suppress(Compacted, WatchOverflow):  # The next page has the entries.
+            async with self._port.watch(self._ref) as events:
+                await self._turn()  # What was appended before the watch began.
+                if self._rows:
+                    return
+                event: StreamEvent | None = await events.next()
+                expected = self.next
+                while event is not None:
+                    if event.kind == EventKind.PUT and _number(event.key) == expected:
+                        self._rows.append((event.key, U64.pack(event.revision) + event.value))
+                        expected += 1
+                    event = events.pop()
+
+
+class _Following:
+    """Iterates over the entries from an index on, and waits for new ones. It needs no closing. Tasks may
+    share it: each entry goes to one.
+
+    For a ``consumer``, the start is its saved position, and asking for the next entry means that it is done
+    with the last one.
+    """
+
+    __slots__ = ("_consumer", "_log", "_pages", "_saved", "_start", "_turning")
+
+    MAY_WAIT: Final = False
+    """Blocking clients take no entry in advance, since that says that the last one is done."""
+
+    def __init__(self, log: Log, start: int | None, consumer: bytes | None = None) -> None:
+        self._log: Final = log
+        self._start: Final = start
+        """None: the end of the log."""
+        self._consumer: Final = consumer
+        self._pages: _Pages | None = None
+        self._saved = 0
+        self._turning: Final = Turns()
+
+    def __aiter__(self) -> _Following:
+        """Returns itself."""
+        return self
+
+    async def __anext__(self) -> LogEntry:
+        """Waits for the next entry. Raises EntriesMissed if it was removed."""
+        async with self._turning:
+            while True:
+                pages = self._pages
+                if pages is None:
+                    pages = self._pages = await self._begin()
+                try:
+                    return await self._next(pages)
+                except _Restored:
+                    self._pages = None
+                    if self._consumer is None:
+                        raise
+
+    async def _next(self, pages: _Pages) -> LogEntry:
+        try:
+            if pages.next - self._saved >= SAVE_EVERY:
+                await self._save(pages.next)
+            while (entry := await pages.step()) is None:
+                await self._save(pages.next)
+                await pages.wait()
+        except EntriesMissed as missed:
+            await self._save(missed.first)
+            raise
+        return entry
+
+    async def _begin(self) -> _Pages:
+        log, start, is_new = self._log, self._start, True
+        if self._consumer is not None:
+            saved = await log._position(self._consumer, LINEARIZABLE)
+            if saved is not None:
+                end = (await log.info(read=LINEARIZABLE)).next
+                if saved > end:  # Saved by a program that did not know yet that the cluster was restored.
+                    await log._save(self._consumer, end, back=True)
+                start = self._saved = min(saved, end)
+                is_new = False
+        if start is None:
+            start = (await log.info(read=LINEARIZABLE)).next
+        if self._consumer is not None and is_new:
+            start = max(start, (await log.info(read=LINEARIZABLE)).first)
+            await log._save(self._consumer, start)
+            self._saved = start
+        is_reader = self._consumer is None
+        return _Pages(log._port, log._ref, start, LINEARIZABLE, may_skip=is_reader, follows=True)
+
+    async def _save(self, index: int) -> None:
+        if self._consumer is not None and index > self._saved:
+            with suppress(SessionLost):  # Perhaps it is not saved. The next time includes it.
+                await self._log._save(self._consumer, index)
+                self._saved = index
+
+
+class Log(WatchedHandle):
+    """Entries in the order of their appends, which all clients can read, and read again.
+
+    An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
+    goes on with each new entry. :meth:`consume` does so for a named consumer, whose position the cluster
+    remembers: after a restart of the program, or of the whole cluster, it goes on where it stopped.
+
+    A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
+    :meth:`trim` removes the first ones. Neither waits for slow consumers. A consumer that has missed entries
+    raises :class:`EntriesMissed`, which says how many, and can then go on.
+
+    Values are like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
+    ``read`` sets how fresh an answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            log = client.log("documented log")
+            first = await log.append("door opened")
+            await log.append_many(["light on", "light off"])
+            assert [entry.value async for entry in log.read(first + 1)] == ["light on", "light off"]
+            async for entry in log.consume("auditor"):
+                print(entry.index, entry.value)
+                if entry.value == "light off":
+                    break
+            await log.save("auditor", entry.index + 1)
+            await log.retain(entries=1000, age=86_400)
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = LogMachine.TYPE
+    NAME = LogMachine.NAME
+    EVENTS = EventShape(
+        value=read_value, key=_number, kinds={TRIMMED: "trimmed"}, page=QueryOp.PAGE, row=_listed
+    )
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+
+    async def append(self, value: Value) -> int:
+        """Appends an entry and returns its index."""
+        return (await self.append_many([value]))[0]
+
+    async def append_many(self, values: Iterable[Value]) -> list[int]:
+        """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
+        and 1 MiB, all of them side by side or none."""
+        encoded = [encode_value(value) for value in several(values, "append_many", "values")]
+        indexes: list[int] = []
+        while len(indexes) < len(encoded):
+            part = encoded[len(indexes) : len(indexes) + APPEND_MAX]
+            part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
+            check_whole(self._port, len(part), len(encoded))
+            answer = await self._port.command(self._ref, Op.APPEND, [*map(len, part)], b"".join(part))
+            start = _number(answer.result)
+            indexes += range(start, start + len(part))
+        return indexes
+
+    async def get(self, index: int, *, read: ReadLevel | None = None) -> LogEntry | None:
+        """Returns an entry, or None if it is removed or not there yet."""
+        args = [_check_index(index), 1]
+        answer = await self._port.query(self._ref, QueryOp.READ, args, read=read or self._read)
+        rows = [] if answer is None else decode_page(answer.result[2 * U64.size :])[0]
+        if not rows or _number(rows[0][0]) != index:
+            return None
+        return LogEntry(index, *_listed(*rows[0]))
+
+    def read(self, from_: int = 0, *, read: ReadLevel | None = None) -> AsyncIterator[LogEntry]:
+        """Iterates over the entries from the index ``from_`` to the end, with ``async for``. Begins with the
+        first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
+        meanwhile."""
+        return _Pages(self._port, self._ref, _check_index(from_), read or self._read, may_skip=True)
+
+    def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry]:
+        """Like :meth:`read`, and goes on with new entries as they are appended. Raises EntriesMissed if it
+        reads too slowly, Deleted if the log is deleted while it waits, and Compacted if the cluster is
+        restored from a backup.
+
+        ``from_`` None: only with entries that are appended after the loop has begun, which may be later than
+        this call. To miss none from a certain moment on, pass ``(await log.info()).next`` of that moment.
+        """
+        return _Following(self, None if from_ is None else _check_index(from_))
+
+    def consume(self, consumer: str, from_: int = 0) -> AsyncIterator[LogEntry]:
+        """Like :meth:`tail`, from the saved position of a consumer; a new one begins at ``from_``.
+
+        Asking for the next entry means that the last one is done. The position is saved whenever the consumer
+        has read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again;
+        :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
+        two of them both get every entry.
+
+        Raises EntriesMissed once if entries were removed unread. Iterate again to go on behind them. If the
+        cluster is restored from a backup, the consumer goes on at the position that was saved there.
+        """
+        return _Following(self, _check_index(from_), _consumer(consumer))
+
+    async def _save(self, consumer: bytes, index: int, *, back: bool = False) -> None:
+        await self._port.command(self._ref, Op.SAVE, [consumer, index, back])
+
+    async def save(self, consumer: str, next: int, *, back: bool = False) -> None:
+        """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
+        ``back`` is true: then the consumer gets entries again."""
+        await self._save(_consumer(consumer), _check_index(next), back=back)
+
+    async def saved(self, consumer: str, *, read: ReadLevel | None = None) -> int | None:
+        """Returns the saved position of a consumer, or None if there is no such consumer."""
+        return await self._position(_consumer(consumer), read or self._read)
+
+    async def _position(self, consumer: bytes, read: ReadLevel) -> int | None:
+        answer = await self._port.query(self._ref, QueryOp.POSITION, [consumer], read=read)
+        return None if answer is None or answer.code != Code.OK else _number(answer.result)
+
+    def consumers(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, int]]:
+        """Iterates over the names of all consumers and their saved positions, with ``async for``."""
+        return Walk(
+            self._port, self._ref, QueryOp.CONSUMERS, lambda name, row: (name.decode(), _number(row)),
+            values=True, read=read or self._read,
+        )
+
+    async def forget(self, consumer: str) -> bool:
+        """Removes a consumer. Returns False if there is none of this name."""
+        return (await self._port.command(self._ref, Op.FORGET, [_consumer(consumer)])).code == Code.OK
+
+    async def trim(self, before: int) -> None:
+        """Removes all entries before an index."""
+        await self._port.command(self._ref, Op.TRIM, [_check_index(before)])
+
+    async def clear(self) -> None:
+        """Removes all entries. Indexes and consumers go on."""
+        await self._port.command(self._ref, Op.TRIM, [(1 << 63) - 1])
+
+    async def retain(
+        self, *, entries: int | None = None, size: int | None = None, age: float | None = None
+    ) -> None:
+        """Sets what the log keeps at most from now on: a number of entries, the size of their values in
+        bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
+        exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too large."""
+        limits = [0 if limit is None else _check_limit(limit) for limit in (entries, size)]
+        age_ms = 0 if age is None else _check_limit(to_ms(age, "age"))
+        await self._port.command(self._ref, Op.RETAIN, [*limits, age_ms])
+
+    async def info(self, *, read: ReadLevel | None = None) -> LogInfo:
+        """Returns where the log begins and ends, its size and its limits."""
+        answer = await self._port.query(self._ref, QueryOp.INFO, [], read=read or self._read)
+        if answer is None:
+            return LogInfo()
+        first, next, size, entries_max, bytes_max, age_ms = INFO.unpack(answer.result)
+        return LogInfo(first, next, size, entries_max or None, bytes_max or None, age_ms / 1000 or None)
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of entries."""
+        info = await self.info(read=read)
+        return info.next - info.first
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on: ``async with log.watch() as events``. An entry that is appended is
+        ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are removed.
+        The options are those of :meth:`Map.watch`."""
+        return self._watch(position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes)
+
+
+def _check_index(index: int) -> int:
+    if check_int64(index, "index") < 0:
+        raise ValueError(f"an index is not negative, as {index} is")
+    return index
+
+
+def _check_limit(limit: int) -> int:
+    if check_int64(limit, "limit") < 1:
+        raise ValueError(f"a limit is above 0, not {limit}")
+    return limit
+
+
+def _consumer(name: str) -> bytes:
+    return check_name(name, "consumer's name").encode()
+
+
+publish(EntriesMissed, Log, LogEntry, LogInfo)

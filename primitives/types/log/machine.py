@@ -1,0 +1,373 @@
+"""The replicated half of logs.
+
+Entries have consecutive indexes, and each has a row with the id of the event that appended it; the value is
+that of the event. Trimming and the limit on the number of entries raise the first valid index, which hides
+older entries at once. Timers remove their rows in slices, and those of entries that are too old or too large
+together.
+
+A consumer is a name with the index of the next entry that it wants. Retention does not wait for consumers:
+READ says where the log begins, so that they notice what they missed.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, asks_page, bad_op, cut, within
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import INT_MAX, NAME_BYTES_MAX, PAGE_BYTES_MAX, PAGE_ROWS_MAX, TTL_MS_MAX
+from quorate.primitives.wire.operations import (
+    PAGE_BY_INDEX,
+    Body,
+    Boolean,
+    Bytes,
+    Length,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+APPEND_MAX: Final = 200
+"""Entries of one command."""
+SLICE_ROWS: Final = 250
+"""Entries that one slice removes."""
+SLACK_DIVISOR: Final = 32
+"""Rows are removed when a limit is exceeded by this fraction (1/32), so that one slice removes many."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    APPEND: Final = 1
+    """``[length, ...]``, body: the values; answers the first one's index, 8 bytes. The others follow it."""
+    TRIM: Final = 2
+    """``[before]``; removes the entries before that index."""
+    RETAIN: Final = 3
+    """``[entries, bytes, age_ms]``: what the log keeps at most; 0: no limit."""
+    SAVE: Final = 4
+    """``[consumer, next, back]``; sets the index of the next entry that a consumer wants. It does not fall
+    unless ``back`` is true."""
+    FORGET: Final = 5
+    """``[consumer]``; CONDITION: there is none."""
+
+
+class QueryOp:
+    """Queries. An entry is answered as the revision of its append, 8 bytes, and its value."""
+
+    INFO: Final = 1
+    """``[]``; answers ``INFO``."""
+    PAGE: Final = 2
+    """``[after, rows, values]``: a page of the entries after the index ``after`` (empty: all); see
+    ``pages``."""
+    READ: Final = 3
+    """``[from, rows]``; answers the first and the next index, 8 bytes each, and a page of the entries from an
+    index on."""
+    POSITION: Final = 4
+    """``[consumer]``; answers the next index that it wants, 8 bytes. CONDITION: there is no such consumer."""
+    CONSUMERS: Final = 5
+    """``[after, rows, values]``: a page of the consumers by name, with what POSITION answers."""
+
+
+TRIMMED: Final = 16
+"""Kind of event: the entries before the index in its key are removed."""
+INFO: Final = struct.Struct(">QQQQQQ")
+"""The first and the next index, the bytes of all entries, and the three limits of RETAIN."""
+
+_STATE_TABLE: Final = 0
+_ENTRIES: Final = 1
+"""Index, 8 bytes → ``_ENTRY``."""
+_CONSUMERS: Final = 2
+"""Name → the next index that the consumer wants, 8 bytes."""
+
+_STATE: Final = struct.Struct(">QQQQQQQ?16s")
+_ENTRY: Final = struct.Struct(">10sQI")
+"""The id of the event that appended the entry, the log time of that, and the size of the value."""
+_NO_TIMER: Final = bytes(16)
+_BAD_OP: Final = bad_op("log")
+_REMOVE: Final = b"\x00"
+_AGED: Final = b"\x01"
+
+
+class _State(NamedTuple):
+    """The one row of ``_STATE_TABLE``."""
+
+    oldest: int = 0
+    """The first index that has a row."""
+    first: int = 0
+    """The first valid index."""
+    next: int = 0
+    """The index of the next entry."""
+    size: int = 0
+    """The bytes of the values that have rows."""
+    entries_max: int = 0
+    bytes_max: int = 0
+    age_ms: int = 0
+    """What the log keeps at most; 0: no limit."""
+    removing: bool = False
+    """Whether a timer is armed to remove rows."""
+    timer: bytes = _NO_TIMER
+    """The timer that is due when the oldest entry is too old."""
+
+
+def _state(view: View) -> _State:
+    row = view.view(_STATE_TABLE).get(b"")
+    return _State() if row is None else tuple.__new__(_State, _STATE.unpack(row))
+
+
+def _save(ctx: Context, state: _State) -> None:
+    ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state))
+
+
+def _entry(view: View, index: int) -> tuple[bytes, int, int]:
+    row = view.view(_ENTRIES).get(U64.pack(index))
+    if row is None:
+        raise InvariantViolation(f"a log lacks its entry {index}")
+    event_id, at_ms, size = _ENTRY.unpack(row)
+    return event_id, at_ms, size
+
+
+def _retained(ctx: Context, state: _State) -> _State:
+    """Applies the limits after a change: hides surplus entries, and arms the timers that remove rows."""
+    if state.entries_max and state.next - state.first > state.entries_max:
+        state = state._replace(first=state.next - state.entries_max)
+    hidden = state.first - state.oldest
+    is_large = (
+        state.bytes_max > 0
+        and state.oldest + 1 < state.next
+        and state.size > state.bytes_max + state.bytes_max // SLACK_DIVISOR
+    )
+    if not state.removing and (is_large or hidden > state.entries_max // SLACK_DIVISOR):
+        ctx.arm(0, _REMOVE)
+        state = state._replace(removing=True)
+    if state.age_ms and not state.removing and state.timer == _NO_TIMER and state.first < state.next:
+        _, at_ms, _ = _entry(ctx, state.first)
+        # Log time is rounded down to milliseconds, so one more keeps the entry from being removed early.
+        due_ms = at_ms + state.age_ms + state.age_ms // SLACK_DIVISOR + 1
+        state = state._replace(timer=ctx.arm(due_ms, _AGED))
+    return state
+
+
+def _remove(ctx: Context, state: _State) -> None:
+    """Removes a slice of rows: of hidden entries, and of those beyond the limits on size and age. Keeps the
+    last entry, however large it is."""
+    entries, oldest, size = ctx.table(_ENTRIES), state.oldest, state.size
+    end = min(oldest + SLICE_ROWS, state.next)
+    while oldest < end:
+        event_id, at_ms, length = _entry(ctx, oldest)
+        is_surplus = state.bytes_max > 0 and size > state.bytes_max and oldest + 1 < state.next
+        is_old = state.age_ms > 0 and at_ms + state.age_ms < ctx.log_time_ms
+        if oldest >= state.first and not is_surplus and not is_old:
+            break
+        entries.delete(U64.pack(oldest))
+        ctx.release(event_id)
+        size -= length
+        oldest += 1
+    first = max(state.first, oldest)
+    if oldest > state.oldest:
+        ctx.emit(TRIMMED, U64.pack(first))
+    goes_on = oldest - state.oldest == SLICE_ROWS
+    state = state._replace(oldest=oldest, first=first, size=size, removing=goes_on)
+    if goes_on:
+        ctx.arm(0, _REMOVE)
+    _save(ctx, _retained(ctx, state))
+
+
+# --- Commands ---------------------------------------------------------------------------------------------
+
+
+def _append(ctx: Context, args: list[Any], body: bytes) -> Result:
+    values = cut(body, args, APPEND_MAX)
+    if not isinstance(values, list):
+        return values
+    if not values:
+        return BAD_ARGS
+    state = _state(ctx)
+    entries, index = ctx.table(_ENTRIES), state.next
+    for value in values:
+        key = U64.pack(index)
+        event_id = ctx.emit(EventKind.PUT, key, value, kept=True)
+        entries.put(key, _ENTRY.pack(event_id, ctx.log_time_ms, len(value)))
+        index += 1
+    _save(ctx, _retained(ctx, state._replace(next=index, size=state.size + len(body))))
+    return Code.OK, U64.pack(state.next)
+
+
+def _trim(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    state = _state(ctx)
+    first = min(args[0], state.next)
+    if first > state.first:
+        if not state.removing:
+            ctx.arm(0, _REMOVE)
+        _save(ctx, state._replace(first=first, removing=True))
+    return OK
+
+
+def _retain(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 3 or not within(args[0], 0, INT_MAX) or not within(args[1], 0, INT_MAX):
+        return BAD_ARGS
+    if not within(args[2], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    state = _state(ctx)
+    if state.timer != _NO_TIMER:
+        ctx.disarm(state.timer)
+    state = state._replace(entries_max=args[0], bytes_max=args[1], age_ms=args[2], timer=_NO_TIMER)
+    _save(ctx, _retained(ctx, state))
+    return OK
+
+
+def _save_position(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 3 or not _is_name(args[0]) or not within(args[1], 0, INT_MAX):
+        return BAD_ARGS
+    if type(args[2]) is not bool:
+        return BAD_ARGS
+    consumers = ctx.table(_CONSUMERS)
+    position, before = U64.pack(args[1]), consumers.get(args[0])
+    if before is None or args[2] or position > before:
+        consumers.put(args[0], position)
+    return OK
+
+
+def _forget(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 1 or not _is_name(args[0]):
+        return BAD_ARGS
+    consumers = ctx.table(_CONSUMERS)
+    if consumers.get(args[0]) is None:
+        return CONDITION
+    consumers.delete(args[0])
+    return OK
+
+
+def _is_name(name: Any) -> bool:
+    return type(name) is bytes and 0 < len(name) <= NAME_BYTES_MAX
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.APPEND: _append,
+    Op.TRIM: _trim,
+    Op.RETAIN: _retain,
+    Op.SAVE: _save_position,
+    Op.FORGET: _forget,
+}
+
+# --- Queries ----------------------------------------------------------------------------------------------
+
+
+def _listed(view: View, state: _State, index: int, values: bool) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the entries from an index on."""
+    for at in range(max(index, state.first), state.next):
+        if not values:
+            yield U64.pack(at), b""
+            continue
+        event_id, _, _ = _entry(view, at)
+        value = view.event(event_id)
+        if value is None:
+            raise InvariantViolation("an entry without the event that appended it")
+        yield U64.pack(at), event_id[:8] + value
+
+
+def _page(view: View, state: _State, args: list[Any]) -> Result:
+    if not asks_page(args):
+        return BAD_ARGS
+    after, rows_max, values = args
+    if type(after) is not bytes or len(after) not in (0, U64.size):
+        return BAD_ARGS
+    index = U64.unpack(after)[0] + 1 if after else 0
+    return Code.OK, encode_page(_listed(view, state, index, values), rows_max, PAGE_BYTES_MAX)
+
+
+def _read(view: View, state: _State, args: list[Any]) -> Result:
+    if len(args) != 2 or not within(args[0], 0, INT_MAX) or not within(args[1], 1, PAGE_ROWS_MAX):
+        return BAD_ARGS
+    page = encode_page(_listed(view, state, args[0], True), args[1], PAGE_BYTES_MAX)
+    return Code.OK, U64.pack(state.first) + U64.pack(state.next) + page
+
+
+def _consumers(view: View, args: list[Any]) -> Result:
+    if not asks_page(args) or type(args[0]) is not bytes:
+        return BAD_ARGS
+    after, rows_max, values = args
+    rows = view.view(_CONSUMERS).scan(after + b"\x00" if after else b"")
+    found = ((name, position if values else b"") for name, position in rows)
+    return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+
+_INDEX: Final = Number("index")
+_CONSUMER: Final = Bytes("consumer", 1, NAME_BYTES_MAX)
+_ROWS: Final = Number("rows", 1, PAGE_ROWS_MAX)
+
+
+class LogMachine(Machine):
+    """The replicated half of :class:`Log`."""
+
+    TYPE = 29
+    NAME = "log"
+    OPERATIONS = Operations(
+        {
+            Op.APPEND: Operation(
+                "APPEND", each=(Length(),), least=1, most=APPEND_MAX, body=Body.VALUES, space=Space.TAKES
+            ),
+            Op.TRIM: Operation("TRIM", _INDEX, space=Space.FREES),
+            Op.RETAIN: Operation(
+                "RETAIN", Number("entries"), Number("bytes"), Number("age", 0, TTL_MS_MAX), space=Space.FREES
+            ),
+            Op.SAVE: Operation("SAVE", _CONSUMER, _INDEX, Boolean("back"), space=Space.NEEDED),
+            Op.FORGET: Operation("FORGET", _CONSUMER, space=Space.FREES),
+        },
+        {
+            QueryOp.INFO: Operation("INFO"),
+            QueryOp.PAGE: PAGE_BY_INDEX,
+            QueryOp.READ: Operation("READ", _INDEX, _ROWS),
+            QueryOp.POSITION: Operation("POSITION", _CONSUMER),
+            QueryOp.CONSUMERS: Operation(
+                "CONSUMERS", Bytes("after", 0, NAME_BYTES_MAX), _ROWS, Boolean("with contents")
+            ),
+        },
+        level=LEVEL_OF_MORE_TYPES,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command = _COMMANDS.get(op)
+        return _BAD_OP if command is None else command(ctx, args, body)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if body:
+            return BAD_ARGS
+        state = _state(view)
+        if op == QueryOp.READ:
+            return _read(view, state, args)
+        if op == QueryOp.PAGE:
+            return _page(view, state, args)
+        if op == QueryOp.CONSUMERS:
+            return _consumers(view, args)
+        if op == QueryOp.POSITION:
+            if len(args) != 1 or not _is_name(args[0]):
+                return BAD_ARGS
+            position = view.view(_CONSUMERS).get(args[0])
+            return CONDITION if position is None else (Code.OK, position)
+        if op != QueryOp.INFO:
+            return _BAD_OP
+        limits = (state.entries_max, state.bytes_max, state.age_ms)
+        return BAD_ARGS if args else (Code.OK, INFO.pack(state.first, state.next, state.size, *limits))
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Removes a slice of entries."""
+        state = _state(ctx)
+        if payload == _AGED:
+            state = state._replace(timer=_NO_TIMER)
+            if state.removing:  # The other timer goes on with that, and then arms this one again.
+                _save(ctx, state)
+                return
+        _remove(ctx, state)

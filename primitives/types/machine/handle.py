@@ -1,0 +1,88 @@
+"""Machines of users' own classes, as clients call them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
+from quorate.primitives.types.machine.machine_base import StateMachine as StateMachine
+from quorate.primitives.types.machine.machine_base import StateTable as StateTable
+from quorate.primitives.types.machine.machine_base import command as command
+from quorate.primitives.types.machine.machine_base import query as query
+from quorate.primitives.types.machine.machine_loading import machine_name
+from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.position import Position
+
+
+class Machine(WatchedHandle):
+    """A replicated state machine of your own class; see :class:`StateMachine`.
+
+    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` is another one. The
+    nodes must have it: ``quorate serve --machine MODULE``. The first call creates the machine. With a class
+    of a higher ``VERSION`` than the machine's, the first call upgrades it, once all nodes know that version.
+    Without ``kind`` you use the machine as it is.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the
+    reason that the machine gave. ``read`` sets how fresh the answer to a query must be; the default is the
+    handle's level.
+    """
+
+    TYPE = MachineMachine.TYPE
+    NAME = MachineMachine.NAME
+    SETTING = "kind"
+    EVENTS = EventShape(key=read_key, value=read_value)
+
+    __slots__ = ("_class", "_version")
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, kind: type | str | None = None,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        self._class = ""
+        self._version = 0
+        if isinstance(kind, type) and issubclass(kind, StateMachine):
+            self._class, self._version = machine_name(kind), kind.VERSION
+        elif isinstance(kind, str):
+            self._class, _, version = kind.partition(":")
+            if version and not version.isdecimal():
+                raise ValueError(f"kind is a class's name, or NAME:VERSION, not {kind!r}")
+            self._version = int(version or 1)
+        elif kind is not None:
+            raise TypeError(f"kind is a class derived from quorate.StateMachine, or its name, not {kind!r}")
+        config = self._class.encode() if self._class else None
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+
+    async def call(self, command: str, *arguments: Value) -> Any:
+        """Runs the command with this name, and returns its result."""
+        args: list[Any] = [self._class, self._version, command]
+        answer = await self._port.command(self._ref, Op.CALL, args, encode_value(list(arguments)))
+        return read_value(answer.result)
+
+    async def ask(self, query: str, *arguments: Value, read: ReadLevel | None = None) -> Any:
+        """Returns the result of the query with this name, or None if the machine does not exist."""
+        args: list[Any] = [self._class, self._version, query]
+        answer = await self._port.query(
+            self._ref, QueryOp.ASK, args, encode_value(list(arguments)), read=read or self._read
+        )
+        return None if answer is None or answer.code != Code.OK else read_value(answer.result)
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches what the machine emits from now on: ``async with machine.watch() as events``. All events
+        are of the kind ``put``. The options are those of :meth:`Map.watch`."""
+        return self._watch(
+            key=None if key is None else encode_key(key),
+            prefix=None if prefix is None else encode_key(prefix), position=position, progress=progress,
+            buffer_bytes=buffer_bytes,
+        )
+
+
+publish(Machine)

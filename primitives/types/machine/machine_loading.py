@@ -1,0 +1,127 @@
+"""Loads the state machines that users write, for a node that hosts them.
+
+A machine's module is compiled anew here, with a counter in each loop and function; see
+``machine_rewriting.py``. Before that, the methods of its machines, and the functions that they use, are
+searched for what would break determinism; see ``machine_checks.py``.
+"""
+
+from __future__ import annotations
+
+import ast
+import sys
+import warnings
+from importlib import import_module
+from importlib.util import find_spec
+from pathlib import Path
+from traceback import extract_tb
+from types import ModuleType
+from typing import Final, TypeGuard
+
+from quorate.primitives.types.machine import machine_steps
+from quorate.primitives.types.machine.machine_base import StateMachine
+from quorate.primitives.types.machine.machine_checks import Search
+from quorate.primitives.types.machine.machine_rewriting import counting
+
+CLASSES: Final[dict[tuple[str, int], type[StateMachine]]] = {}
+"""The machines that this process can host, by name and version."""
+
+
+class BadMachine(Exception):
+    """A machine cannot be hosted. The text names the place and the remedy."""
+
+
+def load(name: str) -> list[str]:
+    """Loads the module ``name``, and registers its machines. Returns their names. Raises
+    :class:`BadMachine`."""
+    found = [one for one in vars(_compiled(name)).values() if _is_machine(one) and one.__module__ == name]
+    if not found:
+        raise BadMachine(f"the module {name} has no class that derives from quorate.StateMachine")
+    for kind in found:
+        key = (machine_name(kind), kind.VERSION)
+        former = CLASSES.get(key)
+        if former is not None and (former.__module__, former.__qualname__) != (name, kind.__qualname__):
+            place = f"{former.__module__}.{former.__qualname__}"
+            raise BadMachine(
+                f"{place} and {name}.{kind.__qualname__} are both version {key[1]} of the machine {key[0]}: "
+                "set VERSION or NAME"
+            )
+        CLASSES[key] = kind
+    return sorted({machine_name(kind) for kind in found})
+
+
+def register(kind: type[StateMachine]) -> None:
+    """Registers a class and its former versions as they are, for tests. Raises :class:`BadMachine` if their
+    source can be found and has a mistake."""
+    source = getattr(sys.modules.get(kind.__module__), "__file__", None)
+    if source is not None:
+        _parsed(Path(source), kind.__module__)
+    for one in kind.__mro__:
+        if _is_machine(one):
+            CLASSES[machine_name(one), one.VERSION] = one
+
+
+def machine_name(kind: type[StateMachine]) -> str:
+    """The name under which clients find the class."""
+    return kind.NAME or kind.__name__
+
+
+def known_versions() -> dict[str, list[int]]:
+    """The versions of each machine that this process can host."""
+    found: dict[str, list[int]] = {}
+    for name, version in sorted(CLASSES):
+        found.setdefault(name, []).append(version)
+    return found
+
+
+def _is_machine(one: object) -> TypeGuard[type[StateMachine]]:
+    return isinstance(one, type) and issubclass(one, StateMachine) and one is not StateMachine
+
+
+def _compiled(name: str) -> ModuleType:
+    """The module, with counters in its loops and functions. Other modules do not see this copy."""
+    try:
+        package = name.rpartition(".")[0]
+        if package:
+            import_module(package)
+        spec = find_spec(name)
+    except ImportError as error:
+        raise BadMachine(f"the module {name} cannot be imported: {error}") from error
+    if spec is None or spec.origin is None or not spec.origin.endswith(".py"):
+        places = ", ".join(filter(None, sys.path))
+        raise BadMachine(f"there is no module {name} with Python source in {places}")
+    path = Path(spec.origin)
+    tree = _parsed(path, name)
+    module = ModuleType(name)
+    module.__file__, module.__package__, module.__spec__ = str(path), package, spec
+    vars(module)["__steps__"] = machine_steps
+    machine_steps.begin()  # The module may call its own functions.
+    code = compile(counting(tree), str(path), "exec", dont_inherit=True)
+    is_new = sys.modules.setdefault(name, module) is module  # Dataclasses look there for their module.
+    try:
+        exec(code, vars(module))
+    except Exception as error:
+        lines = [frame.lineno for frame in extract_tb(error.__traceback__) if frame.filename == str(path)]
+        place = f" ({path}, line {lines[-1]})" if lines else ""
+        text = f"the module {name} cannot be imported: {type(error).__name__}: {error}{place}"
+        raise BadMachine(text) from error
+    finally:
+        if is_new:
+            del sys.modules[name]
+    return module
+
+
+def _parsed(path: Path, module: str) -> ast.Module:
+    """The source of a module. Raises :class:`BadMachine` for what would break determinism."""
+    try:
+        search = Search(path, module)
+    except (SyntaxError, ValueError) as error:
+        line = f", line {error.lineno}" if isinstance(error, SyntaxError) else ""
+        raise BadMachine(f"{path}{line}: {getattr(error, 'msg', error)}") from error
+    problems = sorted(search.problems())
+    if problems:
+        line_number, text = problems[0]
+        more = f" ({len(problems) - 1} more)" if len(problems) > 1 else ""
+        raise BadMachine(f"{path}, line {line_number}: {text}{more}")
+    for place, line_number, text in sorted(search.doubts()):
+        warnings.warn_explicit(text, UserWarning, str(place), line_number)
+    return search.tree

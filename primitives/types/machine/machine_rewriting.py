@@ -1,0 +1,186 @@
+"""Puts counters into the source of users' machines, and calls of what ``machine_steps.py`` has for them."""
+
+from __future__ import annotations
+
+import ast
+from typing import Final
+
+from quorate.primitives.types.machine.machine_checks import imports, meaning_of, name_of
+
+_CHECKS: Final = {
+    **dict.fromkeys(("enumerate", "iter", "map", "reversed", "zip"), "ordered"),
+    **dict.fromkeys(("frozenset", "list", "max", "min", "set", "sorted", "sum", "tuple"), "whole"),
+    **dict.fromkeys(("all", "any", "dict"), "gathered"),
+    **dict.fromkeys(("ascii", "repr", "str"), "shown"),
+    "bytearray": "sized", "bytes": "sized", "filter": "settled",
+}
+"""By built-in function: what of ``machine_steps`` its arguments go through."""
+_READERS: Final = frozenset((
+    "array.array", "collections.Counter", "collections.OrderedDict", "collections.deque",
+    "collections.namedtuple", "functools.reduce",
+    "heapq.merge", "heapq.nlargest", "heapq.nsmallest", "itertools.accumulate", "itertools.batched",
+    "itertools.chain", "itertools.combinations", "itertools.combinations_with_replacement",
+    "itertools.compress", "itertools.cycle", "itertools.dropwhile", "itertools.filterfalse",
+    "itertools.groupby", "itertools.islice", "itertools.pairwise", "itertools.permutations",
+    "itertools.product", "itertools.starmap", "itertools.takewhile", "itertools.tee",
+    "itertools.zip_longest",
+))
+"""Functions of other modules that keep the order of a set."""
+_SHOWING: Final = frozenset((
+    "center", "expandtabs", "extend", "extendleft", "fromkeys", "join", "ljust", "replace", "rjust",
+    "to_bytes", "update", "zfill",
+))
+"""Methods that keep the order of the set that they are given, or make something of the given length."""
+_OPERATORS: Final[dict[type[ast.operator], str]] = {ast.LShift: "lshift", ast.Mult: "mul", ast.Pow: "pow"}
+"""These can make something huge of small operands."""
+
+
+def _steps(name: str) -> ast.expr:
+    return ast.Attribute(ast.Name("__steps__", ast.Load()), name, ast.Load())
+
+
+def _call(name: str, *arguments: ast.expr) -> ast.expr:
+    return ast.Call(_steps(name), list(arguments), [])
+
+
+def _is_number(node: ast.expr) -> bool:
+    return isinstance(node, ast.Constant) and isinstance(node.value, (int, float))
+
+
+def _is_constant(node: ast.expr) -> bool:
+    """Whether an expression is a number or text that the source states."""
+    return isinstance(node, ast.Constant) or (
+        isinstance(node, ast.JoinedStr) and all(map(_is_constant, node.values))
+    )
+
+
+def _is_unpacking(node: ast.expr) -> bool:
+    return isinstance(node, (ast.List, ast.Tuple))
+
+
+def counting(tree: ast.Module) -> ast.Module:
+    """The source of a module, with a counter in each loop and function. Changes ``tree``."""
+    counted: ast.Module = ast.fix_missing_locations(_Counting(imports(tree)).visit(tree))
+    return counted
+
+
+class _Counting(ast.NodeTransformer):
+    """Puts a counter into each loop and function, and sorts sets wherever their order would show."""
+
+    def __init__(self, imported: dict[str, str]) -> None:
+        self._imported: Final = imported
+
+    def visit_FunctionDef(self, node: ast.FunctionDef) -> ast.AST:
+        self.generic_visit(node)
+        has_text = ast.get_docstring(node, clean=False) is not None
+        text, body = node.body[:has_text], node.body[has_text:]
+        guarded = ast.Try(body or [ast.Pass()], [], [], [ast.Expr(_call("leave"))])
+        node.body = [*text, ast.Expr(_call("enter")), guarded]
+        return node
+
+    def visit_For(self, node: ast.For) -> ast.AST:
+        self.generic_visit(node)
+        node.iter = _call("pairs" if _is_unpacking(node.target) else "each", node.iter)
+        return node
+
+    def visit_comprehension(self, node: ast.comprehension) -> ast.AST:
+        self.generic_visit(node)
+        node.iter = _call("pairs" if _is_unpacking(node.target) else "each", node.iter)
+        return node
+
+    def visit_YieldFrom(self, node: ast.YieldFrom) -> ast.AST:
+        self.generic_visit(node)
+        node.value = _call("settled", node.value)
+        return node
+
+    def visit_FormattedValue(self, node: ast.FormattedValue) -> ast.AST:
+        self.generic_visit(node)
+        node.value = _call("shown", node.value)
+        if isinstance(node.format_spec, ast.JoinedStr) and not _is_constant(node.format_spec):
+            spec = ast.FormattedValue(_call("spec", node.format_spec), -1)
+            node.format_spec = ast.JoinedStr([spec])
+        return node
+
+    def visit_While(self, node: ast.While) -> ast.AST:
+        self.generic_visit(node)
+        node.body = [ast.Expr(_call("step")), *node.body]
+        return node
+
+    def visit_Call(self, node: ast.Call) -> ast.AST:
+        self.generic_visit(node)
+        function = node.func
+        name = name_of(function)
+        check = _CHECKS.get(name, "")
+        meaning = meaning_of(self._imported, function)
+        if meaning in _READERS:
+            check = "gathered" if meaning.startswith("collections.") else "settled"
+        elif meaning == "itertools.chain.from_iterable":
+            check = "each_settled"
+        if check:
+            node.args = [one if isinstance(one, ast.Starred) else _call(check, one) for one in node.args]
+        elif name == "format" and len(node.args) == 2:
+            node.args = [_call("shown", node.args[0]), _call("spec", node.args[1])]
+        elif name == "pow" and len(node.args) == 2 and not node.keywords:
+            return ast.copy_location(_call("operate", ast.Constant("pow"), *node.args), node)
+        elif isinstance(function, ast.Attribute) and function.attr == "format":
+            node.func, node.args = _steps("formatted"), [function.value, *node.args]
+        elif isinstance(function, ast.Attribute) and not node.keywords:
+            shows = function.attr in _SHOWING and node.args
+            if shows or (function.attr == "pop" and not node.args):
+                method = ast.Constant(function.attr)
+                return ast.copy_location(_call("method", function.value, method, *node.args), node)
+        return node
+
+    def visit_BinOp(self, node: ast.BinOp) -> ast.AST:
+        self.generic_visit(node)
+        if isinstance(node.op, ast.Mod) and not any(map(_is_number, (node.left, node.right))):
+            return ast.copy_location(_call("remainder", node.left, node.right), node)
+        name = _OPERATORS.get(type(node.op))
+        if name is None:
+            return node
+        return ast.copy_location(_call("operate", ast.Constant(name), node.left, node.right), node)
+
+    def visit_AugAssign(self, node: ast.AugAssign) -> ast.AST | list[ast.stmt]:
+        self.generic_visit(node)
+        name = _OPERATORS.get(type(node.op))
+        if isinstance(node.op, ast.Add) and not _is_constant(node.value):
+            node.value = _call("settled", node.value)
+        if name is None or isinstance(getattr(node.target, "slice", None), ast.Slice):
+            return node
+        # The parts of the target are computed once, as in the original statement.
+        before: list[ast.stmt] = []
+
+        def once(part: ast.expr, name: str) -> ast.expr:
+            before.append(ast.Assign([ast.Name(name, ast.Store())], part))
+            return ast.Name(name, ast.Load())
+
+        def target(context: ast.expr_context) -> ast.expr:
+            if isinstance(node.target, ast.Attribute):
+                return ast.Attribute(owner, node.target.attr, context)
+            if isinstance(node.target, ast.Subscript):
+                return ast.Subscript(owner, key, context)
+            return ast.Name(node.target.id, context)
+
+        if not isinstance(node.target, ast.Name):
+            owner = once(node.target.value, "steps_owner")
+        if isinstance(node.target, ast.Subscript):
+            key = once(node.target.slice, "steps_key")
+        value = _call("operate", ast.Constant(f"i{name}"), target(ast.Load()), node.value)
+        return [ast.copy_location(one, node) for one in (*before, ast.Assign([target(ast.Store())], value))]
+
+    def visit_Starred(self, node: ast.Starred) -> ast.AST:
+        self.generic_visit(node)
+        if isinstance(node.ctx, ast.Load):
+            node.value = _call("whole", node.value)
+        return node
+
+    def visit_Assign(self, node: ast.Assign) -> ast.AST:
+        self.generic_visit(node)
+        unpacking = [one for one in node.targets if isinstance(one, (ast.List, ast.Tuple))]
+        if unpacking:
+            node.value = _call("ordered", node.value)
+            if any(_is_unpacking(part) for one in unpacking for part in one.elts):
+                node.value = _call("each_settled", node.value)
+        elif any(isinstance(getattr(one, "slice", None), ast.Slice) for one in node.targets):
+            node.value = _call("settled", node.value)
+        return node

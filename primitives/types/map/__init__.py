@@ -1,0 +1,1 @@
+"""The type ``map``: ``handle*.py`` run in the client, and ``machine*.py`` in every replica."""

@@ -1,0 +1,563 @@
+"""Maps, as users call them, and the locks of their keys."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
+from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
+from typing import Any, Final, TypeVar
+
+from quorate.primitives.errors import Code, TooLarge, UpgradeNeeded
+from quorate.primitives.handles.callers import OpenBlocks
+from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    ClientPort,
+    Lease,
+    ReadLevel,
+    check_int64,
+    check_partitions,
+    check_revision,
+)
+from quorate.primitives.handles.holding import Acquirer, BoundEntries, Held, Holder
+from quorate.primitives.handles.many import Walk, everywhere, fetch_many, send_many, several
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import EventShape
+from quorate.primitives.handles.watching import KeyedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.replicated import entries
+from quorate.primitives.types.map.handle_cached import CachedMap as CachedMap
+from quorate.primitives.types.map.handle_cached import Caching
+from quorate.primitives.types.map.handle_waiting import KeyWait
+from quorate.primitives.types.map.machine import MISSING, Flag, MapMachine, Op, QueryOp
+from quorate.primitives.wire.codec import (
+    Key,
+    Value,
+    decode_value,
+    encode_key,
+    encode_value,
+    equals,
+    has_order,
+    read_key,
+    read_value,
+)
+from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.records import U64, Answer
+from quorate.primitives.wire.unreadable import Unreadable
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The value of a key, with its revisions and expiry."""
+
+    value: Value
+    """A ``quorate.Unreadable`` if the stored bytes are no value."""
+    revision: int
+    """The revision of the change that set the value. It only grows."""
+    created: int
+    """The revision of the change that created the entry."""
+    expires: int | None
+    """When the entry expires, in the group's log time in ms; None: never."""
+    session: int | None = None
+    """The number of the session that the entry ends with; None: it is not bound to a session."""
+
+
+@dataclass(frozen=True, slots=True)
+class Added:
+    """What :meth:`Map.add_once` found."""
+
+    is_new: bool
+    """Whether this call counted the member."""
+    count: int
+    """The entry's number after the call."""
+
+
+_ANY: Final[Any] = object()
+
+
+_HEADER_BYTES: Final = entries.HEADER.size
+
+
+def value_of_row(shown_row: bytes) -> Value:
+    """Decodes the value of an entry as queries answer it."""
+    return read_value(shown_row[_HEADER_BYTES:])
+
+
+def entry_of_row(shown_row: bytes) -> Entry:
+    """Decodes an entry as queries answer it."""
+    revision, created, expires = entries.HEADER.unpack_from(shown_row)
+    if expires & entries.BOUND_BIT:
+        return Entry(value_of_row(shown_row), revision, created, None, expires & ~entries.BOUND_BIT)
+    return Entry(value_of_row(shown_row), revision, created, expires or None)
+
+
+def _no_int(key: Key) -> TypeError:
+    return TypeError(f"the value of {key!r} is no int")
+
+
+def find_order(found: Answer | None, expected: bytes, revision: int | None = None) -> bytes | None:
+    """Returns the stored bytes of the entry ``found`` if they equal the value ``expected`` apart from the
+    order of dicts' keys, and have ``revision``, if given. Otherwise None."""
+    if found is None or found.code != Code.OK:
+        return None
+    if revision is not None and entries.HEADER.unpack_from(found.result)[0] != revision:
+        return None
+    held = found.result[_HEADER_BYTES:]
+    return held if equals(held, expected) else None
+
+
+class Map(KeyedHandle):
+    """Entries by key, shared by all clients.
+
+    Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are None, bool,
+    int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time zone, at most 1 MiB
+    encoded and 16 deep. Anything else raises TypeError, or TooLarge, before it is sent.
+
+    Dicts keep the order of their keys. Where values are compared, that order does not matter, and 1, 1.0 and
+    True differ.
+
+    Other clients may store bytes that are no value, or no key. :meth:`get` then raises
+    ``quorate.Unreadable``. Listings, watches and :meth:`get_many` go on and give an ``Unreadable`` in the
+    place of the value or key. Such an entry can be removed, and its value replaced, like any other.
+
+    A map has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. Each entry lives in one of them, by its key's hash. Calls about one entry are linearizable. A
+    call about several entries is atomic within a partition at most.
+
+    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an entry never
+    expires early, but may be seen a little longer. Putting the entry again without ``ttl`` makes it
+    permanent.
+
+    An entry put with ``session=True`` lives as long as this client's session. It disappears for all clients
+    when this client is closed or loses its lease with the entry's group; watches then report ``expired``. The
+    client keeps the lease alive until this handle removes the entry or puts it again. The put itself raises
+    SessionLost if the lease is lost meanwhile.
+
+    Each key has a lock, whether or not it has an entry: ``async with m.lock(key) as grant:``, see
+    :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+    """
+
+    TYPE = MapMachine.TYPE
+    NAME = MapMachine.NAME
+    EVENTS = EventShape(
+        value=read_value, key=read_key, page=QueryOp.PAGE,
+        row=lambda key, row: (value_of_row(row), entries.HEADER.unpack_from(row)[0]),
+    )
+
+    __slots__ = ("_bound",)
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
+        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        wanted = check_partitions(partitions, pinned)
+        config = None if wanted is None else b""
+        created = self.PARTITIONS if wanted is None else wanted
+        super().__init__(port, namespace, name, partitions=created, config=config, read=read)
+        self._bound: Final = BoundEntries()
+
+    async def get(self, key: Key, default: Any = None, *, read: ReadLevel | None = None) -> Value:
+        """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value: pass
+        another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the stored bytes
+        are no value."""
+        data = encode_key(key)
+        answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
+        if answer is None or answer.code != Code.OK:
+            return default
+        return self._readable(key, value_of_row(answer.result))
+
+    def _readable(self, key: Key, value: Value) -> Value:
+        if isinstance(value, Unreadable):
+            what = f"the value of {key!r} in the map {self.name!r}"
+            raise value.named(what, "put another value, or remove the entry")
+        return value
+
+    async def entry(self, key: Key, *, read: ReadLevel | None = None) -> Entry | None:
+        """Returns the entry of ``key`` with its revisions and expiry, or None."""
+        data = encode_key(key)
+        answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
+        return None if answer is None or answer.code != Code.OK else entry_of_row(answer.result)
+
+    async def contains(self, key: Key, *, read: ReadLevel | None = None) -> bool:
+        """Returns whether ``key`` has an entry."""
+        data = encode_key(key)
+        level = read or self._read
+        answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], key=data, read=level)
+        return answer is not None and answer.code == Code.OK
+
+    async def put(self, key: Key, value: Value, *, ttl: float | None = None, session: bool = False) -> int:
+        """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
+        client's session; see :class:`Map`."""
+        if session:
+            return (await self._put(key, value, ttl, 0, session=True)).revision
+        data, body = encode_key(key), encode_value(value)
+        args = [data] if ttl is None else [data, to_ttl_ms(ttl), 0, 0]
+        answer = await self._port.command(self._ref, Op.PUT, args, body, key=data)
+        if self._bound and answer.code == Code.OK:
+            self._bound.drop(data)
+        return answer.revision
+
+    async def get_and_put(
+        self, key: Key, value: Value, *, ttl: float | None = None, session: bool = False
+    ) -> Entry | None:
+        """Sets the entry and returns the one it replaced, or None."""
+        answer = await self._put(key, value, ttl, Flag.PREVIOUS, session=session)
+        return entry_of_row(answer.result) if answer.result else None
+
+    async def put_if_absent(
+        self, key: Key, value: Value, *, ttl: float | None = None, session: bool = False
+    ) -> bool:
+        """Sets the entry if there is none. Returns whether it did."""
+        return (await self._put(key, value, ttl, Flag.IF_ABSENT, session=session)).code == Code.OK
+
+    async def replace(
+        self, key: Key, value: Value, *, revision: int, ttl: float | None = None, session: bool = False
+    ) -> bool:
+        """Sets the entry if its value still has ``revision``. Returns whether it did."""
+        expected = check_revision(revision)
+        answer = await self._put(key, value, ttl, Flag.IF_REVISION, expected, session=session)
+        return answer.code == Code.OK
+
+    async def _put(
+        self, key: Key, value: Value, ttl: float | None, flags: int, revision: int = 0, *, session: bool
+    ) -> Answer:
+        data, body, ttl_ms = encode_key(key), encode_value(value), to_ttl_ms(ttl)
+        if session:
+            if ttl is not None:
+                raise ValueError("an entry lives for a time or with a session, not both")
+            return await self._bind(data, body, flags | Flag.SESSION, revision)
+        args = [data, ttl_ms, flags, revision] if ttl_ms or flags else [data]
+        answer = await self._port.command(self._ref, Op.PUT, args, body, key=data)
+        if answer.code == Code.OK:
+            self._bound.drop(data)
+        return answer
+
+    async def _bind(self, data: bytes, body: bytes, flags: int, revision: int) -> Answer:
+        """Sets an entry that ends with the session, and keeps the lease alive for it."""
+        answer = await self._port.command(
+            self._ref, Op.PUT, [data, 0, flags, revision], body, key=data, deferred=True
+        )
+        if answer.code == Code.OK:
+            self._keep(data)
+        return answer
+
+    def _keep(self, data: bytes) -> None:
+        """Keeps the lease alive for an entry that was bound to the session just now."""
+        self._bound.keep(data, self._port.lease(self._ref, key=data))
+
+    async def compare_and_set(self, key: Key, old: Value, new: Value, *, ttl: float | None = None) -> bool:
+        """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
+        values together may have 1 MiB encoded.
+
+        The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
+        finds another value, the client reads the entry to be sure, which takes one more round trip."""
+        data, was, body = encode_key(key), encode_value(old), encode_value(new)
+        if len(was) + len(body) > VALUE_BYTES_MAX:
+            size = len(was) + len(body)
+            raise TooLarge(f"two values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed")
+        args = [data, to_ttl_ms(ttl), len(was)]
+        expected: bytes | None = was
+        while expected is not None:
+            answer = await self._port.command(self._ref, Op.COMPARE_AND_SET, args, expected + body, key=data)
+            if answer.code == Code.OK:
+                self._bound.drop(data)
+                return True
+            expected = await self._find_order(data, old, was)
+        return False
+
+    async def _find_order(
+        self, data: bytes, value: Value, encoded: bytes, revision: int | None = None
+    ) -> bytes | None:
+        """Returns the entry's own bytes if they differ from those of ``value`` only in the order of dicts'
+        keys, for another attempt. None if the entry has another value."""
+        if not has_order(value):
+            return None
+        found = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=LINEARIZABLE)
+        return find_order(found, encoded, revision)
+
+    async def remove(self, key: Key, *, revision: int | None = None, value: Value = _ANY) -> bool:
+        """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
+        Returns whether it did. Dicts are compared as by :meth:`compare_and_set`."""
+        data = encode_key(key)
+        flags = expected = 0
+        was = b""
+        if revision is not None:
+            flags, expected = Flag.IF_REVISION, check_revision(revision)
+        if value is not _ANY:
+            flags, was = flags | Flag.IF_VALUE, encode_value(value)
+        args = [data, flags, expected] if flags else [data]
+        body: bytes | None = was
+        while body is not None:
+            answer = await self._port.command(self._ref, Op.REMOVE, args, body, key=data)
+            if answer.code == Code.OK:
+                self._bound.drop(data)
+                return True
+            body = None if value is _ANY else await self._find_order(data, value, was, revision)
+        return False
+
+    async def pop(self, key: Key, default: Any = None) -> Value:
+        """Removes the entry and returns its value, or ``default`` if there is none, at one moment: of several
+        callers, one gets the value. If the stored bytes are no value, the entry is removed all the same, and
+        Unreadable is raised. A call that is cancelled, or fails without an outcome, may have removed the
+        entry."""
+        data = encode_key(key)
+        answer = await self._port.command(self._ref, Op.REMOVE, [data, Flag.PREVIOUS, 0], key=data)
+        if answer.code != Code.OK:
+            return default
+        self._bound.drop(data)
+        value = value_of_row(answer.result)
+        if isinstance(value, Unreadable):
+            what = f"the former value of {key!r} in the map {self.name!r}"
+            raise value.named(what, "the entry is removed")
+        return value
+
+    async def ttl(self, key: Key, *, read: ReadLevel | None = None) -> float | None:
+        """Returns in how many seconds the entry expires: ``math.inf`` if it stays, or ends with a session;
+        None if there is no entry."""
+        data = encode_key(key)
+        answer = await self._port.query(self._ref, QueryOp.TTL, [data], key=data, read=read or self._read)
+        if answer is None or answer.code != Code.OK:
+            return None
+        left_ms = int(U64.unpack(answer.result)[0])
+        return left_ms / 1000 if 0 < left_ms < entries.BOUND_BIT else math.inf
+
+    async def set_ttl(self, key: Key, ttl: float | None) -> bool:
+        """Lets the entry expire ``ttl`` seconds from now, or never with None, and keeps its value. Returns
+        False if there is no entry.
+
+        The entry gets a new revision, watches report a ``put``, and an entry of a session no longer ends with
+        it."""
+        data, ttl_ms = encode_key(key), to_ttl_ms(ttl)
+        try:
+            answer = await self._port.command(self._ref, Op.SET_TTL, [data, ttl_ms], key=data)
+        except UpgradeNeeded:
+            return await self._put_again(data, ttl_ms)
+        self._bound.drop(data)
+        return answer.code == Code.OK
+
+    async def _put_again(self, data: bytes, ttl_ms: int) -> bool:
+        """Sets a time to live below level 7: reads the entry, and puts its value again unless it has changed.
+        """
+        while True:
+            found = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=LINEARIZABLE)
+            if found is None or found.code != Code.OK:
+                return False
+            args = [data, ttl_ms, Flag.IF_REVISION, entries.HEADER.unpack_from(found.result)[0]]
+            body = found.result[_HEADER_BYTES:]
+            answer = await self._port.command(self._ref, Op.PUT, args, body, key=data)
+            if answer.code == Code.OK:
+                self._bound.drop(data)
+                return True
+
+    async def increment(self, key: Key, n: int = 1, *, create: bool = True) -> int:
+        """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
+        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is no
+        int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes."""
+        data = encode_key(key)
+        args = [data, check_int64(n, "n")] if create else [data, check_int64(n, "n"), False]
+        answer = await self._port.command(self._ref, Op.INCREMENT, args, key=data)
+        if answer.code != Code.OK:
+            raise KeyError(key) if answer.result == MISSING else _no_int(key)
+        return int(decode_value(answer.result))
+
+    async def add_once(self, key: Key, member: Key, *, ttl: float | None = None) -> Added:
+        """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
+        of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
+
+        A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
+        now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
+        again. Raises TypeError if the value is no int."""
+        data = encode_key(key)
+        args = [data, encode_key(member), to_ttl_ms(ttl)]
+        answer = await self._port.command(self._ref, Op.ADD_ONCE, args, key=data)
+        if answer.code != Code.OK:
+            raise _no_int(key)
+        added = Added(bool(answer.result[0]), int(decode_value(answer.result[1:])))
+        if added.is_new and ttl is not None:
+            self._bound.drop(data)
+        return added
+
+    async def wait_for(self, keys: Collection[Key]) -> dict[Key, Value]:
+        """Waits until each of these keys has had an entry, and returns the values that it found.
+
+        It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
+        share their prefix. It may miss an entry that is removed again at once."""
+        not_in_transactions(self._port, "it waits for other clients")
+        missing = dict.fromkeys(several(keys, "wait_for", "keys"), 0)
+        found = await KeyWait(self._watch, self._entries, missing, needs_all=True).wait()
+        return {key: entry.value for key in missing if (entry := found[key]) is not None}
+
+    async def wait_for_change(self, revisions: Mapping[Key, int]) -> dict[Key, Entry | None]:
+        """Waits until at least one key no longer has the revision that is given for it, where 0 means no
+        entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
+
+        It returns at once if a key has changed already, so no change between two calls is missed. It watches
+        keys as :meth:`wait_for` does."""
+        not_in_transactions(self._port, "it waits for other clients")
+        if not isinstance(revisions, Mapping):
+            raise TypeError(f"wait_for_change takes a dict of keys and their revisions, not {revisions!r}")
+        if not revisions:
+            raise ValueError("wait_for_change would wait for ever without keys: name at least one")
+        known = {key: check_revision(revision) for key, revision in revisions.items()}
+        return await KeyWait(self._watch, self._entries, known, needs_all=False).wait()
+
+    async def _entries(self, keys: list[Key]) -> list[Entry | None]:
+        """The entries of these keys, read after all changes that watches have missed."""
+        encoded = [encode_key(key) for key in keys]
+        rows = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, LINEARIZABLE)
+        return [None if row is None else entry_of_row(row) for row in rows]
+
+    async def compute(
+        self, key: Key, function: Callable[[Any], Value], default: Any = None, *, ttl: float | None = None
+    ) -> Value:
+        """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
+        new value. If another client changes the entry meanwhile, the function is called again; the entry is
+        set once. An error that the function raises is raised here, and nothing changes. Raises Unreadable
+        as :meth:`get` does."""
+        not_in_transactions(self._port, "it reads and then writes: read first, and use replace()")
+        while True:
+            entry = await self.entry(key, read=LINEARIZABLE)
+            new = function(default if entry is None else self._readable(key, entry.value))
+            if entry is None:
+                done = await self.put_if_absent(key, new, ttl=ttl)
+            else:
+                done = await self.replace(key, new, revision=entry.revision, ttl=ttl)
+            if done:
+                return new
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of entries. Each partition is counted at its own moment."""
+        level = read or self._read
+        answers = await everywhere(
+            self._port,
+            self._ref,
+            lambda p: self._port.query(self._ref, QueryOp.SIZE, [], partition=p, read=level),
+        )
+        return sum(int.from_bytes(answer.result, "big") for answer in answers if answer is not None)
+
+    async def clear(self) -> None:
+        """Removes all entries. Each partition is cleared at its own moment."""
+        await everywhere(
+            self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
+        )
+
+    async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, Value]:
+        """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
+        of one partition is read at one moment."""
+        names = list(dict.fromkeys(keys))
+        encoded = [encode_key(name) for name in names]
+        contents = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
+        return {
+            name: value_of_row(content)
+            for name, content in zip(names, contents, strict=True) if content is not None
+        }
+
+    async def put_many(self, items: Mapping[Key, Value], *, ttl: float | None = None) -> None:
+        """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
+        partition, and is atomic. If the call fails, some commands may have taken effect."""
+        if not hasattr(items, "values"):
+            raise TypeError(f"put_many takes a dict of keys and values, not a {type(items).__name__}")
+        encoded = [encode_key(key) for key in items]
+        values = [encode_value(value) for value in items.values()]
+        await send_many(self._port, self._ref, Op.PUT_MANY, to_ttl_ms(ttl), encoded, values)
+
+    def cached(self, *, prefix: str | bytes | None = None) -> AbstractAsyncContextManager[CachedMap]:
+        """Keeps a copy of the entries in this process, which a watch keeps true:
+        ``async with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
+
+        ``entries`` is read like a dict: ``entries["a"]``, ``entries.get("a")``, ``"a" in entries``. Reading
+        does not wait. Do not change the values. It has everything that this client did or saw before, in
+        another thread a moment later, and the changes of others as soon as their events arrive. While the
+        cluster cannot be reached, the entries stay as they were.
+
+        For maps that fit into memory and are read much more often than they change, such as settings. Raises
+        Unavailable in the block if the client is closed."""
+        return Caching(lambda: self.watch(prefix=prefix, initial=True, progress=True))
+
+    def lock(self, key: Key) -> KeyLock:
+        """Returns the lock of a key; see :class:`KeyLock`. Does no I/O."""
+        return KeyLock(self._port, self._ref, encode_key(key), self._read)
+
+    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, Value]]:
+        """Iterates over keys and values with ``async for``, in no particular order. Each page of up to 1,000
+        entries and 256 KiB of one partition is read at one moment. An entry that exists throughout comes
+        exactly once; one that is put or removed meanwhile may be missing."""
+        return self._walk(lambda key, row: (read_key(key), value_of_row(row)), True, read)
+
+    def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
+        """Iterates over the keys; see :meth:`items`."""
+        return self._walk(lambda key, row: read_key(key), False, read)
+
+    def values(self, *, read: ReadLevel | None = None) -> AsyncIterator[Value]:
+        """Iterates over the values; see :meth:`items`."""
+        return self._walk(lambda key, row: value_of_row(row), True, read)
+
+    def _walk(self, made: Callable[[bytes, bytes], T], values: bool, read: ReadLevel | None) -> Walk[T]:
+        return Walk(self._port, self._ref, QueryOp.PAGE, made, values=values, read=read or self._read)
+
+
+class KeyGrant(Held):
+    """The lock of a key that this client holds; see :class:`~quorate.Grant`."""
+
+    WHAT = "a lock of the map"
+
+    __slots__ = ("_key",)
+
+    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, key: bytes) -> None:
+        super().__init__(port, ref, token, lease)
+        self._key: Final = key
+
+    async def _send_release(self) -> Answer:
+        return await self._port.command(
+            self._ref, Op.UNLOCK, [self._key, self.token], key=self._key, carry_on=True
+        )
+
+
+class KeyLock(Acquirer[KeyGrant]):
+    """The lock of one key of a map. It works like :class:`~quorate.Lock`:
+    ``async with m.lock(key) as grant:`` holds it for a block."""
+
+    __slots__ = ("_blocks", "_key", "_port", "_read", "_ref")
+
+    def __init__(self, port: ClientPort, ref: Reference, key: bytes, read: ReadLevel) -> None:
+        self._port: Final = port
+        self._ref: Final = ref
+        self._key: Final = key
+        self._read: Final = read
+        self._blocks = OpenBlocks()
+
+    async def _ask(self, *, wait: bool) -> KeyGrant | None:
+        answer = await self._port.command(self._ref, Op.LOCK, [self._key, wait], key=self._key, deferred=True)
+        if answer.code != Code.OK:
+            return None
+        lease = self._port.lease(self._ref, key=self._key)
+        token = int(U64.unpack(answer.result)[0])
+        return KeyGrant(self._port, self._ref, token, lease, self._key)
+
+    async def holder(self, *, read: ReadLevel | None = None) -> Holder | None:
+        """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""
+        answer = await self._port.query(
+            self._ref, QueryOp.HOLDER, [self._key], key=self._key, read=read or self._read
+        )
+        if answer is None or answer.code != Code.OK:
+            return None
+        return Holder(*(int(U64.unpack_from(answer.result, at)[0]) for at in (0, U64.size)))
+
+    async def waiting(self, *, read: ReadLevel | None = None) -> int:
+        """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
+        ends."""
+        answer = await self._port.query(
+            self._ref, QueryOp.WAITING, [self._key], key=self._key, read=read or self._read
+        )
+        return 0 if answer is None else int(U64.unpack(answer.result)[0])
+
+
+publish(Added, Entry, KeyGrant, KeyLock, Map)

@@ -1,0 +1,103 @@
+"""Waits until keys of a map change, by watching only those keys."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final, Generic, Protocol, TypeVar
+
+import anyio
+
+from quorate.primitives.errors import Compacted, Deleted, WatchOverflow
+from quorate.primitives.handles.handle import together
+from quorate.primitives.handles.watch import Event
+from quorate.primitives.handles.watching import Watch
+from quorate.primitives.wire.codec import Key, encode_key
+
+KEYS_WATCHED_MAX: Final = 256
+"""More keys share one watch of their common prefix: a node serves 4,096 watches for a connection."""
+
+
+class Revised(Protocol):
+    """An entry."""
+
+    @property
+    def revision(self) -> int:
+        """The revision of its value."""
+
+
+E = TypeVar("E", bound=Revised)
+
+
+class KeyWait(Generic[E]):
+    """One call that waits for keys. An event only says which key to read again, so the call needs no history,
+    and begins anew whenever a watch ends."""
+
+    def __init__(
+        self, watch: Callable[..., Watch], read: Callable[[list[Key]], Awaitable[list[E | None]]],
+        revisions: dict[Key, int], *, needs_all: bool,
+    ) -> None:
+        """``watch`` takes an encoded ``key`` or ``prefix``. ``revisions`` has what the caller knows of each
+        key; 0: no entry. The call ends when one key differs from that, or with ``needs_all`` when all do."""
+        self._watch: Final = watch
+        self._read: Final = read
+        self._unchanged: Final = dict(revisions)
+        self._changed: Final[dict[Key, E | None]] = {}
+        self._needs_all: Final = needs_all
+
+    async def wait(self) -> dict[Key, E | None]:
+        """Returns the keys that have changed, with their entries."""
+        await self._look(list(self._unchanged))
+        if not self._is_over:
+            encoded = {key: encode_key(key) for key in self._unchanged}
+            with anyio.CancelScope() as scope:
+                if len(encoded) > KEYS_WATCHED_MAX:
+                    await self._follow(scope, set(encoded), prefix=_common_prefix(list(encoded.values())))
+                else:
+                    await together([partial(self._follow, scope, {key}, key=encoded[key]) for key in encoded])
+        return self._changed
+
+    @property
+    def _is_over(self) -> bool:
+        return not self._unchanged if self._needs_all else bool(self._changed)
+
+    async def _look(self, keys: list[Key]) -> None:
+        for key, entry in zip(keys, await self._read(keys), strict=True):
+            if (0 if entry is None else entry.revision) != self._unchanged[key]:
+                self._changed[key] = entry
+                del self._unchanged[key]
+
+    async def _follow(self, scope: anyio.CancelScope, keys: set[Key], **selection: bytes) -> None:
+        """Watches until all ``keys`` have changed. Cancels ``scope`` when the whole call is over."""
+        while keys:
+            with suppress(Compacted, Deleted, WatchOverflow):
+                async with self._watch(**selection) as events:
+                    suspects = set(keys)  # They may have changed before the watch began.
+                    while True:
+                        await self._look(list(suspects))
+                        keys -= suspects - self._unchanged.keys()
+                        if self._is_over:
+                            scope.cancel()
+                        if self._is_over or not keys:
+                            return
+                        suspects = await _concerned(events, keys)
+
+
+async def _concerned(events: Watch, keys: set[Key]) -> set[Key]:
+    """Waits for events that concern some of ``keys``, and returns those."""
+    found: set[Key] = set()
+    while not found:
+        event: Event | None = await anext(events)
+        while event is not None:
+            if event.key is None:
+                return set(keys)
+            if event.key in keys:
+                found.add(event.key)
+            event = events.take()
+    return found
+
+
+def _common_prefix(keys: list[bytes]) -> bytes:
+    first, last = min(keys), max(keys)
+    return first[: next((at for at, byte in enumerate(first) if byte != last[at]), len(first))]

@@ -1,0 +1,460 @@
+"""The replicated half of maps: entries by key (see ``entries``) and a lock for each key."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_TASK_TOOLS
+from quorate.primitives.replicated import entries
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    BAD_VALUE,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    cut,
+    is_key,
+    within,
+)
+from quorate.primitives.replicated.entries import claim, find, meta_of, place, shown, value_of, write
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.types.lock.machine import Locks
+from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.integers import decode_integer, encode_integer
+from quorate.primitives.wire.limits import (
+    INT_MAX,
+    INT_MIN,
+    PAGE_BYTES_MAX,
+    PAGE_ROWS_MAX,
+    PUT_MANY_MAX,
+    REQUEST_BYTES_MAX,
+    TTL_MS_MAX,
+    VALUE_BYTES_MAX,
+)
+from quorate.primitives.wire.operations import (
+    CLEAR,
+    INTEGER,
+    KEY,
+    PAGE_BY_KEY,
+    SIZE,
+    TOKEN,
+    TTL,
+    WANTED_KEY,
+    Body,
+    Boolean,
+    Flags,
+    Key,
+    Length,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import decode_series, encode_page, encode_series
+from quorate.primitives.wire.records import U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    PUT: Final = 1
+    """``[key]`` or ``[key, ttl_ms, flags, revision]``, body: the value. See :class:`Flag`."""
+    REMOVE: Final = 2
+    """``[key]`` or ``[key, flags, revision]``, body: with ``IF_VALUE``, the value to compare."""
+    COMPARE_AND_SET: Final = 3
+    """``[key, ttl_ms, length]``, body: the old value, of that length, and the new one."""
+    INCREMENT: Final = 4
+    """``[key, n]`` or ``[key, n, creates]``; answers the new number's value. CONDITION: the entry's value is
+    no integer or, with the result ``MISSING``, there is none and ``creates`` is false."""
+    CLEAR: Final = 5
+    """``[]``."""
+    PUT_MANY: Final = 6
+    """``[ttl_ms, key, length, key, length, ...]``, body: the values."""
+    LOCK: Final = 7
+    """``[key, wait]``; answers the token, 8 bytes. If the key is locked, the reply is deferred with ``wait``,
+    otherwise CONDITION. The key needs no entry."""
+    UNLOCK: Final = 8
+    """``[key, token]``; CONDITION if that grant, of this session, does not hold the lock."""
+    SET_TTL: Final = 9
+    """``[key, ttl_ms]``; sets the entry to its own value, with this time to live. CONDITION: there is none.
+    """
+    ADD_ONCE: Final = 10
+    """``[key, member, ttl_ms]``; adds 1 to the entry's number unless it has counted this member. Answers one
+    byte, 1 if it did, and the number's value. A ``ttl_ms`` of 0 keeps the expiry. CONDITION: the entry's
+    value is no integer."""
+
+
+class Flag:
+    """Flags of PUT and REMOVE, added up."""
+
+    IF_ABSENT: Final = 1
+    IF_REVISION: Final = 2
+    """Only if the entry exists and its value has the given revision."""
+    IF_VALUE: Final = 4
+    PREVIOUS: Final = 8
+    """Answers the entry before the change, or nothing if there was none."""
+    SESSION: Final = 16
+    """PUT only, without a time to live: the entry ends with the session."""
+
+
+class QueryOp:
+    """Queries. An entry is answered as ``entries.HEADER`` and its value."""
+
+    GET: Final = 1
+    """``[key]``; CONDITION if there is none."""
+    CONTAINS: Final = 2
+    """``[key]``; CONDITION if there is none."""
+    SIZE: Final = 3
+    """``[]``; 8 bytes."""
+    PAGE: Final = 4
+    """``[after, rows, values]``: a page of the entries after the key ``after`` (empty: all), in the order of
+    keys, with or without their contents; see ``pages``."""
+    GET_MANY: Final = 5
+    """``[key, ...]``; a series of the entries of the first keys; see ``pages``."""
+    HOLDER: Final = 6
+    """``[key]``; session number and token of the lock's holder, 8 bytes each, or CONDITION."""
+    WAITING: Final = 7
+    """``[key]``; the number of calls that wait for the lock, 8 bytes."""
+    TTL: Final = 8
+    """``[key]``; what is left of its time to live, see :func:`entries.left`; CONDITION if there is none."""
+
+
+MISSING: Final = b"\x00"
+"""The result of an INCREMENT that finds no entry and may not create one."""
+_LOCK_TIMER: Final = b"\x02"
+"""The first byte in the payloads of the locks' timers. Those of entries have others."""
+_LOCKS: Final = Locks(entries.TABLES, _LOCK_TIMER)
+_BAD_OP: Final = bad_op("map")
+_OVERFLOW: Final[Result] = (Code.OVERFLOW, b"the entry would leave the range of 64 bits")
+
+
+def _put(ctx: Context, args: list[Any], body: bytes) -> Result:
+    # Declared as Any, because compiled code would raise TypeError for wrong types before the checks below.
+    ttl_ms: Any = 0
+    flags: Any = 0
+    expected: Any = 0
+    if len(args) == 1:
+        key = args[0]
+    elif len(args) == 4:
+        key, ttl_ms, flags, expected = args
+        if not (within(ttl_ms, 0, TTL_MS_MAX) and within(flags, 0, 31) and within(expected, 0, INT_MAX)):
+            return BAD_ARGS
+        if ttl_ms and flags & Flag.SESSION:
+            return BAD_ARGS
+    else:
+        return BAD_ARGS
+    if not is_key(key):
+        return BAD_KEY
+    if not body:
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    meta = meta_of(ctx)
+    at = place(meta, key)
+    old, meta = claim(ctx, meta, at)
+    if not flags:
+        write(ctx, at, meta, old, body, ttl_ms)
+        return OK
+    before = b"" if old is None or not flags & Flag.PREVIOUS else shown(ctx, old)
+    if (flags & Flag.IF_ABSENT and old is not None) or (
+        flags & Flag.IF_REVISION and (old is None or not entries.has_revision(old, expected))
+    ):
+        return Code.CONDITION, before
+    write(ctx, at, meta, old, body, ttl_ms, bound=flags & Flag.SESSION != 0)
+    return Code.OK, before
+
+
+def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) == 1:
+        args = [args[0], 0, 0]
+    if len(args) != 3 or not within(args[1], 0, 15) or not within(args[2], 0, INT_MAX):
+        return BAD_ARGS
+    key, flags, expected = args
+    if not is_key(key):
+        return BAD_KEY
+    meta = meta_of(ctx)
+    at = place(meta, key)
+    row, meta = claim(ctx, meta, at)
+    if row is None:
+        return CONDITION
+    before = shown(ctx, row) if flags & Flag.PREVIOUS else b""
+    if (flags & Flag.IF_REVISION and not entries.has_revision(row, expected)) or (
+        flags & Flag.IF_VALUE and value_of(ctx, row) != body
+    ):
+        return Code.CONDITION, before
+    entries.delete(ctx, at, meta, row)
+    return Code.OK, before
+
+
+def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 3 or not within(args[1], 0, TTL_MS_MAX) or not within(args[2], 1, len(body) - 1):
+        return BAD_ARGS
+    key, ttl_ms, length = args
+    if not is_key(key):
+        return BAD_KEY
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    meta = meta_of(ctx)
+    at = place(meta, key)
+    row, meta = claim(ctx, meta, at)
+    if row is None or value_of(ctx, row) != body[:length]:
+        return CONDITION
+    write(ctx, at, meta, row, body[length:], ttl_ms)
+    return OK
+
+
+def _increment(ctx: Context, args: list[Any], body: bytes) -> Result:
+    creates: Any = args[2] if len(args) == 3 else True
+    if body or len(args) not in (2, 3) or not within(args[1], INT_MIN, INT_MAX) or type(creates) is not bool:
+        return BAD_ARGS
+    key, n = args[:2]
+    if not is_key(key):
+        return BAD_KEY
+    meta = meta_of(ctx)
+    at = place(meta, key)
+    row, meta = claim(ctx, meta, at)
+    if row is None and not creates:
+        return Code.CONDITION, MISSING
+    number = 0 if row is None else decode_integer(value_of(ctx, row))
+    if number is None:
+        return CONDITION
+    if not INT_MIN <= number + n <= INT_MAX:
+        return _OVERFLOW
+    value = encode_integer(number + n)
+    if row is None:
+        write(ctx, at, meta, None, value, 0)
+    else:
+        entries.rewrite(ctx, at, row, value)
+    return Code.OK, value
+
+
+def _set_ttl(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 2 or not within(args[1], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    if not is_key(args[0]):
+        return BAD_KEY
+    meta = meta_of(ctx)
+    at = place(meta, args[0])
+    row, meta = claim(ctx, meta, at)
+    if row is None:
+        return CONDITION
+    write(ctx, at, meta, row, value_of(ctx, row), args[1], keeps_members=True)
+    return OK
+
+
+def _add_once(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 3 or not within(args[2], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    key, member, ttl_ms = args
+    if not is_key(key) or not is_key(member):
+        return BAD_KEY
+    meta = meta_of(ctx)
+    at = place(meta, key)
+    row, meta = claim(ctx, meta, at)
+    count = 0 if row is None else decode_integer(value_of(ctx, row))
+    if count is None:
+        return CONDITION
+    if row is not None and entries.has_member(ctx, row, member):
+        return Code.OK, b"\x00" + encode_integer(count)
+    if count == INT_MAX:
+        return _OVERFLOW
+    value = encode_integer(count + 1)
+    if row is None or ttl_ms:
+        write(ctx, at, meta, row, value, ttl_ms, keeps_members=True)
+    else:
+        entries.rewrite(ctx, at, row, value)
+    entries.add_member(ctx, at, member)
+    return Code.OK, b"\x01" + value
+
+
+def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    entries.clear(ctx)
+    return OK
+
+
+def _put_many(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) % 2 == 0 or not within(args[0], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    keys = args[1::2]
+    values = cut(body, args[2::2], PUT_MANY_MAX)
+    if not isinstance(values, list):
+        return values
+    if not all(map(is_key, keys)):
+        return BAD_KEY
+    for key, value in zip(keys, values, strict=True):
+        meta = meta_of(ctx)
+        at = place(meta, key)
+        row, meta = claim(ctx, meta, at)
+        write(ctx, at, meta, row, value, args[0])
+    return OK
+
+
+def _lock(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 2 or type(args[1]) is not bool:
+        return BAD_ARGS
+    return _LOCKS.acquire(ctx, args[0], wait=args[1]) if is_key(args[0]) else BAD_KEY
+
+
+def _unlock(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 2 or not within(args[1], 0, INT_MAX):
+        return BAD_ARGS
+    return _LOCKS.release(ctx, args[0], ctx.session, args[1]) if is_key(args[0]) else BAD_KEY
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.REMOVE: _remove,
+    Op.COMPARE_AND_SET: _compare_and_set,
+    Op.INCREMENT: _increment,
+    Op.CLEAR: _clear,
+    Op.PUT_MANY: _put_many,
+    Op.LOCK: _lock,
+    Op.UNLOCK: _unlock,
+    Op.SET_TTL: _set_ttl,
+    Op.ADD_ONCE: _add_once,
+}
+
+
+class MapMachine(Machine):
+    """The replicated half of :class:`Map`."""
+
+    TYPE = 16
+    NAME = "map"
+    OPERATIONS = Operations(
+        {
+            Op.PUT: Operation(
+                "PUT", KEY, Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION),
+                Flags(
+                    Flag.IF_ABSENT, Flag.IF_REVISION, Flag.PREVIOUS, Flag.SESSION,
+                    apart=Flag.IF_ABSENT | Flag.IF_REVISION,
+                ),
+                Number("revision", only_with=Flag.IF_REVISION), optional=3, body=Body.VALUE,
+                space=Space.TAKES, replaces=QueryOp.GET,
+            ),
+            Op.REMOVE: Operation(
+                "REMOVE", WANTED_KEY, Flags(Flag.IF_REVISION, Flag.IF_VALUE, Flag.PREVIOUS),
+                Number("revision", only_with=Flag.IF_REVISION), optional=2, body=Body.COMPARED,
+                compares=Flag.IF_VALUE, space=Space.FREES,
+            ),
+            Op.COMPARE_AND_SET: Operation(
+                "COMPARE_AND_SET", KEY, TTL, Length(), body=Body.OLD_AND_NEW, space=Space.TAKES
+            ),
+            Op.INCREMENT: Operation(
+                "INCREMENT", KEY, INTEGER, later=(Boolean("creates"),), later_level=LEVEL_OF_TASK_TOOLS,
+                space=Space.TAKES,
+            ),
+            Op.CLEAR: CLEAR,
+            Op.PUT_MANY: Operation(
+                "PUT_MANY", TTL, each=(KEY, Length()), most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+            ),
+            Op.LOCK: Operation("LOCK", KEY, Boolean("wait"), deferred=True, space=Space.NEEDED),
+            Op.UNLOCK: Operation("UNLOCK", WANTED_KEY, TOKEN, space=Space.FREES),
+            Op.SET_TTL: Operation("SET_TTL", WANTED_KEY, TTL, space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS),
+            Op.ADD_ONCE: Operation(
+                "ADD_ONCE", KEY, Key("member"), TTL, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS
+            ),
+        },
+        {
+            QueryOp.GET: Operation("GET", WANTED_KEY),
+            QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY),
+            QueryOp.SIZE: SIZE,
+            QueryOp.PAGE: PAGE_BY_KEY,
+            QueryOp.GET_MANY: Operation("GET_MANY", each=(WANTED_KEY,), least=1, most=PAGE_ROWS_MAX),
+            QueryOp.HOLDER: Operation("HOLDER", WANTED_KEY),
+            QueryOp.WAITING: Operation("WAITING", WANTED_KEY),
+            QueryOp.TTL: Operation("TTL", WANTED_KEY),
+        },
+        partitioned=True,
+        once=(Op.LOCK, Op.UNLOCK),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if op == Op.PUT:  # the most frequent, called directly
+            return _put(ctx, args, body)
+        command = _COMMANDS.get(op)
+        return _BAD_OP if command is None else command(ctx, args, body)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if body:
+            return BAD_ARGS
+        meta = meta_of(view)
+        if op == QueryOp.GET or op == QueryOp.CONTAINS or op == QueryOp.TTL:
+            if len(args) != 1 or not is_key(args[0]):
+                return BAD_KEY
+            row = find(view, place(meta, args[0]))
+            if row is None:
+                return CONDITION
+            if op == QueryOp.TTL:
+                return Code.OK, U64.pack(entries.left(view, row))
+            return OK if op == QueryOp.CONTAINS else (Code.OK, shown(view, row))
+        if op == QueryOp.SIZE:
+            return BAD_ARGS if args else (Code.OK, U64.pack(entries.size(view, meta)))
+        if op == QueryOp.PAGE:
+            return self._page(view, meta[:8], args)
+        if op == QueryOp.HOLDER or op == QueryOp.WAITING:
+            if len(args) != 1 or not is_key(args[0]):
+                return BAD_KEY
+            if op == QueryOp.WAITING:
+                return Code.OK, U64.pack(_LOCKS.waiting(view, args[0]))
+            holder = _LOCKS.holder(view, args[0])
+            return CONDITION if holder is None else (Code.OK, U64.pack(holder[0]) + U64.pack(holder[1]))
+        if op != QueryOp.GET_MANY:
+            return _BAD_OP
+        if not 0 < len(args) <= PAGE_ROWS_MAX or not all(map(is_key, args)):
+            return BAD_KEY
+        found = (find(view, place(meta, key)) for key in args)
+        contents = (None if row is None else shown(view, row) for row in found)
+        return Code.OK, encode_series(contents, PAGE_BYTES_MAX)
+
+    def query_whole(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """GET_MANY answers for all its keys."""
+        code, whole = self.query(view, op, args, body)
+        done = len(decode_series(whole)) if op == QueryOp.GET_MANY and code == Code.OK else len(args)
+        while done < len(args) and len(whole) <= REQUEST_BYTES_MAX:
+            series = self.query(view, op, args[done:], body)[1]
+            whole, done = whole + series, done + len(decode_series(series))
+        return code, whole
+
+    def _page(self, view: View, incarnation: bytes, args: list[Any]) -> Result:
+        if not asks_page(args):
+            return BAD_ARGS
+        after, rows_max, values = args
+        if after != b"" and not is_key(after):
+            return BAD_KEY
+        found = entries.behind(view, incarnation, after, values=values)
+        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether the key's lock is taken."""
+        return _LOCKS.would_wait(view, args[0])
+
+    def keeper(self, view: View) -> int | None:
+        """The holder of a key's lock."""
+        return _LOCKS.keeper(view)
+
+    def claims(self, view: View) -> Iterator[Claim]:
+        """The holders of the keys' locks, and those that wait."""
+        return _LOCKS.claims(view)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Expires an entry, removes a slice of rows, or continues to pass on a lock."""
+        if payload[:1] == _LOCK_TIMER:
+            _LOCKS.timer(ctx, payload)
+        else:
+            entries.timer(ctx, payload)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Removes a slice of the session's entries, and passes on a slice of its locks."""
+        done = entries.session_ended(ctx, session)
+        return _LOCKS.session_ended(ctx, session) and done
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a waiter of a lock, or releases the lock. An entry that was put stays."""
+        return _LOCKS.withdraw(ctx, waiter, granted)

@@ -1,0 +1,273 @@
+"""Multimaps, as users call them."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Iterable, Mapping
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.gathering import check_whole
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions
+from quorate.primitives.handles.items import Turns
+from quorate.primitives.handles.many import Walk, everywhere, fitting, send_many, several
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.multimap.machine import (
+    EMPTIED,
+    MultimapMachine,
+    Op,
+    QueryOp,
+    key_of,
+    place,
+    within_place,
+)
+from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.limits import PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.pages import decode_page
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U32, U64
+
+
+def _key(place: bytes) -> Any:
+    return read_key(key_of(place))
+
+
+def _pair(item: tuple[Key, Value]) -> tuple[bytes, bytes]:
+    if isinstance(item, (str, bytes, int)):
+        raise TypeError(f"put_many takes pairs of a key and a value, not {item!r}")
+    key, value = item
+    return encode_key(key), encode_value(value)
+
+
+class _Values:
+    """Iterates over the values of one key, page by page. It needs no closing."""
+
+    __slots__ = ("_after", "_data", "_more", "_port", "_read", "_ref", "_turning", "_values")
+
+    def __init__(self, port: ClientPort, ref: Reference, data: bytes, read: ReadLevel) -> None:
+        self._port: Final = port
+        self._ref: Final = ref
+        self._data: Final = data
+        self._read: Final = read
+        self._after = b""
+        self._more = True
+        self._values: deque[bytes] = deque()
+        self._turning: Final = Turns()
+
+    def __aiter__(self) -> _Values:
+        return self
+
+    async def __anext__(self) -> Value:
+        while not self._values:
+            async with self._turning:
+                if not self._values:  # Else another task has read the page.
+                    await self._turn()
+        return read_value(self._values.popleft())
+
+    async def _turn(self) -> None:
+        """Reads the next page."""
+        if not self._more:
+            raise StopAsyncIteration
+        args = [self._data, self._after, PAGE_ROWS_MAX]
+        answer = await self._port.query(self._ref, QueryOp.VALUES, args, key=self._data, read=self._read)
+        rows, self._more = ([], False) if answer is None else decode_page(answer.result)
+        self._values.extend(value for _, value in rows)
+        self._after = rows[-1][0] if rows else b""
+
+
+class Multimap(WatchedHandle):
+    """Several values for each key, shared by all clients.
+
+    A key has each value once, and its values keep the order in which they were put. Keys and values are like
+    those of a map. 1, 1.0 and True are different values; the order of dicts' keys does not matter. Putting,
+    finding and removing a value takes as long in a key with a million values as in one with few.
+
+    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
+    A call about several keys is atomic within a partition at most.
+
+    Other clients may store bytes that are no value. Listings and watches give a ``quorate.Unreadable`` in
+    their place.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            mail = client.multimap("documented addresses")
+            await mail.clear()
+            assert await mail.put("ann", "ann@example.org")
+            assert await mail.put("ann", "ann@example.com")
+            assert not await mail.put("ann", "ann@example.org"), "she has it already"
+            assert await mail.get("ann") == ["ann@example.org", "ann@example.com"]
+            assert await mail.remove("ann", "ann@example.org")
+            assert await mail.replace_values("ann", ["a@example.org"]) == 1
+            assert [item async for item in mail.items()] == [("ann", "a@example.org")]
+            assert await mail.remove_all("ann") == 1
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = MultimapMachine.TYPE
+    NAME = MultimapMachine.NAME
+    EVENTS = EventShape(
+        value=read_value, key=_key, kinds={EMPTIED: "emptied"}, page=QueryOp.PAGE,
+        row=lambda key, row: (read_value(row[U64.size :]), int(U64.unpack_from(row)[0])),
+    )
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
+        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        wanted = check_partitions(partitions, pinned)
+        config = None if wanted is None else b""
+        super().__init__(port, namespace, name, partitions=wanted, config=config, read=read)
+
+    async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[Value]:
+        """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
+        values and 256 KiB are read at one moment; for more, see :meth:`values`."""
+        return [value async for value in self.values(key, read=read)]
+
+    def values(self, key: Key, *, read: ReadLevel | None = None) -> AsyncIterator[Value]:
+        """Iterates with ``async for`` over the values of ``key``, in the order in which they were put. Each
+        page of up to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes
+        exactly once; one that is put or removed meanwhile may be missing."""
+        return _Values(self._port, self._ref, encode_key(key), read or self._read)
+
+    async def count(self, key: Key, *, read: ReadLevel | None = None) -> int:
+        """Returns how many values ``key`` has."""
+        data = encode_key(key)
+        answer = await self._port.query(self._ref, QueryOp.COUNT, [data], key=data, read=read or self._read)
+        return 0 if answer is None else int(U64.unpack(answer.result)[0])
+
+    async def contains(self, key: Key, value: Value, *, read: ReadLevel | None = None) -> bool:
+        """Returns whether ``key`` has ``value``."""
+        data, body, level = encode_key(key), encode_value(value), read or self._read
+        answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], body, key=data, read=level)
+        return answer is not None and answer.code == Code.OK
+
+    async def contains_key(self, key: Key, *, read: ReadLevel | None = None) -> bool:
+        """Returns whether ``key`` has any value."""
+        return await self.count(key, read=read) > 0
+
+    async def put(self, key: Key, value: Value) -> bool:
+        """Adds ``value`` behind the other values of ``key``. Returns False if the key already had it; then
+        nothing changes."""
+        data, body = encode_key(key), encode_value(value)
+        answer = await self._port.command(self._ref, Op.PUT, [data, len(body)], body, key=data)
+        return bool(U32.unpack(answer.result)[0])
+
+    async def put_many(self, items: Iterable[tuple[Key, Value]]) -> int:
+        """Puts pairs of keys and values in their order, like :meth:`put`, and returns how many were new. A
+        command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
+        commands may have taken effect."""
+        if isinstance(items, Mapping):
+            raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
+        pairs = [_pair(item) for item in items]
+        keys, values = [key for key, _ in pairs], [value for _, value in pairs]
+        answers = await send_many(self._port, self._ref, Op.PUT, None, keys, values)
+        return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
+
+    async def remove(self, key: Key, value: Value) -> bool:
+        """Removes ``value`` from ``key``. Returns False if the key did not have it."""
+        data, body = encode_key(key), encode_value(value)
+        return (await self._port.command(self._ref, Op.REMOVE, [data], body, key=data)).code == Code.OK
+
+    async def remove_all(self, key: Key) -> int:
+        """Removes all values of ``key`` at once, and returns how many it had."""
+        return await self.replace_values(key, ())
+
+    async def replace_values(self, key: Key, values: Iterable[Value]) -> int:
+        """Removes all values of ``key``, puts these in their place, and returns how many it had.
+
+        That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
+        :meth:`put_many`; if the call fails, some may be missing."""
+        values = several(values, "replace_values", "values")
+        data, encoded = encode_key(key), [encode_value(value) for value in values]
+        end = min(PUT_MANY_MAX, len(encoded))
+        end = fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
+        check_whole(self._port, end, len(encoded))
+        args = [data, *(len(value) for value in encoded[:end])]
+        answer = await self._port.command(self._ref, Op.REPLACE, args, b"".join(encoded[:end]), key=data)
+        rest = encoded[end:]
+        await send_many(self._port, self._ref, Op.PUT, None, [data] * len(rest), rest)
+        return int(U64.unpack(answer.result)[0])
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of all values. Each partition is counted at its own moment."""
+        return (await self._sizes(read))[0]
+
+    async def key_count(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of keys that have values. Each partition is counted at its own moment."""
+        return (await self._sizes(read))[1]
+
+    async def _sizes(self, read: ReadLevel | None) -> tuple[int, int]:
+        level = read or self._read
+        answers = await everywhere(
+            self._port,
+            self._ref,
+            lambda p: self._port.query(self._ref, QueryOp.SIZE, [], partition=p, read=level),
+        )
+        found = [answer.result for answer in answers if answer is not None]
+        values, keys = (sum([int(U64.unpack_from(one, at)[0]) for one in found]) for at in (0, U64.size))
+        return values, keys
+
+    async def clear(self) -> None:
+        """Removes all values of all keys. Each partition is cleared at its own moment."""
+        await everywhere(
+            self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
+        )
+
+    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, Value]]:
+        """Iterates with ``async for`` over pairs of a key and one of its values. The values of a key come one
+        after the other, in their order; the keys in no particular order. Pages are like those of
+        :meth:`values`."""
+        return Walk(
+            self._port, self._ref, QueryOp.PAGE,
+            lambda place, row: (_key(place), read_value(row[U64.size :])), values=True,
+            read=read or self._read,
+        )
+
+    def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
+        """Iterates with ``async for`` over the keys that have values, each once, in no particular order."""
+        return Walk(
+            self._port, self._ref, QueryOp.KEYS, lambda place, _: _key(place), values=False,
+            read=read or self._read,
+        )
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = True, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on: ``async with multimap.watch() as events``. Their kinds are:
+
+        - ``put``: the key has one more value, ``event.value``.
+        - ``removed``: the key has lost a value, ``event.previous``.
+        - ``emptied``: all values of the key were removed at once.
+        - ``cleared``: all values of the partition were removed at once.
+
+        The options are those of :meth:`Map.watch`. Without ``previous``, events do not tell which value was
+        removed.
+        """
+        if key is not None and prefix is not None:
+            raise ValueError("a watch takes a key or a prefix, not both")
+        within = None if prefix is None else within_place(encode_key(prefix))
+        return self._watch(
+            prefix=within if key is None else place(encode_key(key)), position=position, initial=initial,
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+        )
+
+
+publish(Multimap)

@@ -1,0 +1,461 @@
+"""The replicated half of multimaps.
+
+A value has a number, which only grows, and a row whose key is its *place*: the key, encoded so that no key
+begins another, and the number. So a key's values are in the order in which they were put. Another table finds
+a value by its digest. Both make every change as quick for a million values as for one.
+
+A key's row has the lowest valid number. Removing all values of a key removes that row, which hides them at
+once, and the rows of the values in slices. Clearing raises the incarnation, with which the keys of all rows
+begin.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from hashlib import blake2b
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    BAD_VALUE,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    cut,
+    is_key,
+    within,
+)
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.codec import canonical
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import (
+    ENCODED_KEY_BYTES_MAX,
+    PAGE_BYTES_MAX,
+    PAGE_ROWS_MAX,
+    PUT_MANY_MAX,
+    REQUEST_BYTES_MAX,
+    VALUE_BYTES_MAX,
+)
+from quorate.primitives.wire.operations import (
+    CLEAR,
+    KEY,
+    SIZE,
+    Body,
+    Boolean,
+    Bytes,
+    Length,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import decode_page, encode_page
+from quorate.primitives.wire.records import U32, U64
+
+SLICE_VALUES: Final = 80
+"""Removed values whose rows one slice removes: up to four each, besides those of a command that replaces
+them."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    PUT: Final = 1
+    """``[key, length, key, length, ...]``, body: the values. Answers how many were new, 4 bytes."""
+    REMOVE: Final = 2
+    """``[key]``, body: the value. CONDITION if the key does not have it."""
+    REPLACE: Final = 3
+    """``[key, length, ...]``, body: the values, which take the place of all others; none: the key is removed.
+    Answers how many values the key had, 8 bytes."""
+    CLEAR: Final = 4
+    """``[]``."""
+
+
+class QueryOp:
+    """Queries."""
+
+    VALUES: Final = 1
+    """``[key, after, rows]``: a page of the key's values after the number ``after`` (empty: all), by number;
+    see ``pages``."""
+    COUNT: Final = 2
+    """``[key]``; the number of its values, 8 bytes."""
+    CONTAINS: Final = 3
+    """``[key]``, body: a value. CONDITION if the key does not have it."""
+    SIZE: Final = 4
+    """``[]``; the number of all values, 8 bytes, and that of keys, 8 bytes."""
+    PAGE: Final = 5
+    """``[after, rows, values]``: a page of all values after the place ``after`` (empty: all): their places,
+    with the revision, 8 bytes, and the value."""
+    KEYS: Final = 6
+    """``[after, rows, counts]``: a page of the keys after ``after`` (empty: all), encoded by :func:`place`,
+    with the number of their values, 8 bytes."""
+
+
+EMPTIED: Final = 16
+"""The kind of an event that removes all values of its key at once."""
+
+_STATE_TABLE: Final = 0
+_KEYS: Final = 1
+"""Incarnation and key → number of values and the lowest valid number."""
+_VALUES: Final = 2
+"""Incarnation and place → id of the event that has the value, and digest."""
+_NUMBERS: Final = 3
+"""Incarnation, key and digest → number. Void if it is below the key's lowest valid one."""
+
+_STATE: Final = struct.Struct(">QQQQ?")
+_KEY_ROW: Final = struct.Struct(">QQ")
+_EVENT_BYTES: Final = 10
+_DIGEST_BYTES: Final = 20
+_END: Final = b"\x00\x01"
+"""Follows each key. Within a key, no 0 is followed by a 1."""
+_PLACE_BYTES_MAX: Final = 2 * ENCODED_KEY_BYTES_MAX + len(_END) + U64.size
+_DROP: Final = b""
+_BAD_OP: Final = bad_op("multimap")
+
+
+class _State(NamedTuple):
+    """The one row of ``_STATE_TABLE``."""
+
+    incarnation: int = 0
+    next: int = 0
+    """The next value's number."""
+    size: int = 0
+    """The number of all values."""
+    keys: int = 0
+    dropping: bool = False
+    """Whether a timer is armed to remove cleared values."""
+
+
+class _Key(NamedTuple):
+    """A key, which may have no values."""
+
+    at: bytes
+    """Incarnation and key: where its rows are."""
+    size: int
+    """How many values it has."""
+    first: int
+    """The lowest valid number."""
+
+
+def place(key: bytes) -> bytes:
+    """Encodes a key so that the order is kept and no key begins another."""
+    return within_place(key) + _END
+
+
+def within_place(part: bytes) -> bytes:
+    """Encodes the beginning of a key as the beginning of its place."""
+    return part.replace(b"\x00", b"\x00\xff")
+
+
+def key_of(place: bytes) -> bytes:
+    """The key in a place, with or without a value's number."""
+    return place[: place.index(_END)].replace(b"\x00\xff", b"\x00")
+
+
+def _state(view: View) -> _State:
+    row = view.view(_STATE_TABLE).get(b"")
+    return _State() if row is None else _State(*_STATE.unpack(row))
+
+
+def _save(ctx: Context, state: _State) -> None:
+    ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state))
+
+
+def _find(view: View, state: _State, key: bytes) -> _Key:
+    at = U64.pack(state.incarnation) + place(key)
+    row = view.view(_KEYS).get(at)
+    return _Key(at, 0, state.next) if row is None else _Key(at, *_KEY_ROW.unpack(row))
+
+
+def _digest(value: bytes) -> bytes:
+    return blake2b(canonical(value), digest_size=_DIGEST_BYTES).digest()
+
+
+def _number(view: View, key: _Key, digest: bytes) -> bytes | None:
+    """Returns the number of the key's value with that digest, or None."""
+    number = view.view(_NUMBERS).get(key.at + digest)
+    return None if number is None or U64.unpack(number)[0] < key.first else number
+
+
+def _value(view: View, row: bytes) -> bytes:
+    value = view.event(row[:_EVENT_BYTES])
+    if value is None:
+        raise InvariantViolation("a value of a multimap without the event that put it")
+    return value
+
+
+def _add(ctx: Context, state: _State, key: _Key, values: list[bytes]) -> tuple[_State, int]:
+    """Adds those of the values that the key does not have. Returns the new state, and how many."""
+    count = 0
+    for value in values:
+        digest = _digest(value)
+        if _number(ctx, key, digest) is None:
+            number = U64.pack(state.next + count)
+            event_id = ctx.emit(EventKind.PUT, key.at[8:] + number, value, kept=True)
+            ctx.table(_VALUES).put(key.at + number, event_id + digest)
+            ctx.table(_NUMBERS).put(key.at + digest, number)
+            count += 1
+    if count:
+        ctx.table(_KEYS).put(key.at, _KEY_ROW.pack(key.size + count, key.first))
+        state = state._replace(
+            next=state.next + count, size=state.size + count, keys=state.keys + (not key.size)
+        )
+    return state, count
+
+
+def _put(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if not args or len(args) % 2:
+        return BAD_ARGS
+    values = cut(body, args[1::2], PUT_MANY_MAX)
+    if not isinstance(values, list):
+        return values
+    keys = args[::2]
+    if not all(map(is_key, keys)):
+        return BAD_KEY
+    state = _state(ctx)
+    total = 0
+    for key, value in zip(keys, values, strict=True):
+        state, count = _add(ctx, state, _find(ctx, state, key), [value])
+        total += count
+    if total:
+        _save(ctx, state)
+    return Code.OK, U32.pack(total)
+
+
+def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 1 or not is_key(args[0]):
+        return BAD_KEY
+    if not body:
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    state = _state(ctx)
+    key, digest = _find(ctx, state, args[0]), _digest(body)
+    number = _number(ctx, key, digest)
+    if number is None:
+        return CONDITION
+    row = ctx.table(_VALUES).get(key.at + number)
+    if row is None:
+        raise InvariantViolation("a multimap has a value's number without the value")
+    ctx.table(_VALUES).delete(key.at + number)
+    ctx.table(_NUMBERS).delete(key.at + digest)
+    ctx.emit(EventKind.REMOVED, key.at[8:] + number, previous=row[:_EVENT_BYTES])
+    if key.size > 1:
+        ctx.table(_KEYS).put(key.at, _KEY_ROW.pack(key.size - 1, key.first))
+    else:
+        ctx.table(_KEYS).delete(key.at)
+    _save(ctx, state._replace(size=state.size - 1, keys=state.keys - (key.size == 1)))
+    return OK
+
+
+def _replace(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if not args or not is_key(args[0]):
+        return BAD_KEY
+    values = cut(body, args[1:], PUT_MANY_MAX)
+    if not isinstance(values, list):
+        return values
+    state = _state(ctx)
+    key = _find(ctx, state, args[0])
+    if key.size:
+        ctx.emit(EMPTIED, key.at[8:])
+        ctx.table(_KEYS).delete(key.at)
+        _sweep(ctx, key.at, U64.pack(state.next))
+        state = state._replace(size=state.size - key.size, keys=state.keys - 1)
+    state, added = _add(ctx, state, _Key(key.at, 0, state.next), values)
+    if key.size or added:
+        _save(ctx, state)
+    return Code.OK, U64.pack(key.size)
+
+
+def _sweep(ctx: Context, at: bytes, until: bytes) -> None:
+    """Removes a slice of the rows of a key's values with numbers below ``until``. A timer continues."""
+    rows = list(islice(ctx.table(_VALUES).scan(at, at + until), SLICE_VALUES))
+    _drop(ctx, rows)
+    if len(rows) == SLICE_VALUES:
+        ctx.arm(0, at + until)
+
+
+def _drop(ctx: Context, rows: list[tuple[bytes, bytes]]) -> None:
+    """Removes the rows of hidden values. The value may have been put again, with another number."""
+    numbers = ctx.table(_NUMBERS)
+    for value_at, row in rows:
+        ctx.table(_VALUES).delete(value_at)
+        ctx.release(row[:_EVENT_BYTES])
+        digest_at = value_at[:-8] + row[_EVENT_BYTES:]
+        if numbers.get(digest_at) == value_at[-8:]:
+            numbers.delete(digest_at)
+
+
+def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    state = _state(ctx)
+    if state.size:
+        if not state.dropping:
+            ctx.arm(0, _DROP)
+        ctx.emit(EventKind.CLEARED, b"")
+        _save(ctx, _State(state.incarnation + 1, state.next, dropping=True))
+    return OK
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.PUT: _put,
+    Op.REMOVE: _remove,
+    Op.REPLACE: _replace,
+    Op.CLEAR: _clear,
+}
+
+
+def _behind(view: View, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the rows of the values after the place ``after``, without the hidden ones."""
+    incarnation = _state(view).incarnation
+    start, end = U64.pack(incarnation), U64.pack(incarnation + 1)
+    if after:
+        start += after + b"\x00"
+    keys = view.view(_KEYS)
+    while start:
+        found, first = b"", 0
+        from_here, start = start, b""
+        for value_at, row in view.view(_VALUES).scan(from_here, end):
+            key_at = value_at[:-8]
+            if key_at != found:
+                found, key_row = key_at, keys.get(key_at)
+                first = 1 << 64 if key_row is None else _KEY_ROW.unpack(key_row)[1]
+            if U64.unpack(value_at[-8:])[0] < first:  # Hidden, like perhaps many more: go on behind them.
+                start = key_at + (U64.pack(first) if first < 1 << 64 else b"\xff" * 9)
+                break
+            yield value_at, row
+
+
+class _Replace(Operation):
+    """REPLACE without new values removes a key."""
+
+    __slots__ = ()
+
+    def takes_space(self, args: list[Any], body: bytes = b"") -> bool:
+        """See :meth:`Operation.takes_space`."""
+        return len(args) != len(self.arguments)
+
+
+class MultimapMachine(Machine):
+    """The replicated half of :class:`Multimap`."""
+
+    TYPE = 27
+    NAME = "multimap"
+    OPERATIONS = Operations(
+        {
+            Op.PUT: Operation(
+                "PUT", each=(KEY, Length()), least=1, most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+            ),
+            Op.REMOVE: Operation("REMOVE", KEY, body=Body.VALUE, space=Space.FREES),
+            Op.REPLACE: _Replace(
+                "REPLACE", KEY, each=(Length(),), most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+            ),
+            Op.CLEAR: CLEAR,
+        },
+        {
+            QueryOp.VALUES: Operation(
+                "VALUES", KEY, Bytes("after", 8, 8, or_none=True), Number("rows", 1, PAGE_ROWS_MAX)
+            ),
+            QueryOp.COUNT: Operation("COUNT", KEY),
+            QueryOp.CONTAINS: Operation("CONTAINS", KEY, body=Body.VALUE),
+            QueryOp.SIZE: SIZE,
+            QueryOp.PAGE: Operation(
+                "PAGE", Bytes("after", 0, _PLACE_BYTES_MAX), Number("rows", 1, PAGE_ROWS_MAX),
+                Boolean("with contents"),
+            ),
+            QueryOp.KEYS: Operation(
+                "KEYS", Bytes("after", 0, _PLACE_BYTES_MAX), Number("rows", 1, PAGE_ROWS_MAX),
+                Boolean("with counts"),
+            ),
+        },
+        partitioned=True,
+        level=LEVEL_OF_MORE_TYPES,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command = _COMMANDS.get(op)
+        return _BAD_OP if command is None else command(ctx, args, body)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if op == QueryOp.CONTAINS:
+            if len(args) != 1 or not is_key(args[0]) or not body:
+                return BAD_KEY
+            number = _number(view, _find(view, _state(view), args[0]), _digest(body))
+            return CONDITION if number is None else OK
+        if body:
+            return BAD_ARGS
+        if op == QueryOp.SIZE:
+            state = _state(view)
+            return BAD_ARGS if args else (Code.OK, U64.pack(state.size) + U64.pack(state.keys))
+        if op == QueryOp.PAGE or op == QueryOp.KEYS:
+            if not asks_page(args) or type(args[0]) is not bytes:
+                return BAD_ARGS
+            rows = self._pairs(view, args) if op == QueryOp.PAGE else self._keys(view, args)
+            return Code.OK, encode_page(rows, args[1], PAGE_BYTES_MAX)
+        if op != QueryOp.VALUES and op != QueryOp.COUNT:
+            return _BAD_OP
+        if not args or not is_key(args[0]):
+            return BAD_KEY
+        key = _find(view, _state(view), args[0])
+        if op == QueryOp.COUNT:
+            return BAD_ARGS if len(args) != 1 else (Code.OK, U64.pack(key.size))
+        if len(args) != 3 or type(args[1]) is not bytes or len(args[1]) not in (0, U64.size):
+            return BAD_ARGS
+        if not within(args[2], 1, PAGE_ROWS_MAX):
+            return BAD_ARGS
+        return Code.OK, encode_page(self._values(view, key, args[1]), args[2], PAGE_BYTES_MAX)
+
+    def query_whole(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """VALUES answers with all values."""
+        code, page = self.query(view, op, args, body)
+        if op != QueryOp.VALUES or code != Code.OK:
+            return code, page
+        rows = page[1:]
+        while page[0] and len(rows) <= REQUEST_BYTES_MAX:
+            page = self.query(view, op, [args[0], decode_page(page)[0][-1][0], PAGE_ROWS_MAX], body)[1]
+            rows += page[1:]
+        return code, page[:1] + rows
+
+    def _values(self, view: View, key: _Key, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+        start = max(key.first, int(U64.unpack(after)[0]) + 1) if after else key.first
+        if key.size and start < 1 << 64:
+            for value_at, row in view.view(_VALUES).scan(key.at + U64.pack(start), key.at + b"\xff" * 9):
+                yield value_at[-8:], _value(view, row)
+
+    def _pairs(self, view: View, args: list[Any]) -> Iterator[tuple[bytes, bytes]]:
+        for value_at, row in _behind(view, args[0]):
+            yield value_at[8:], row[:8] + _value(view, row) if args[2] else b""
+
+    def _keys(self, view: View, args: list[Any]) -> Iterator[tuple[bytes, bytes]]:
+        incarnation = _state(view).incarnation
+        start = U64.pack(incarnation) + (args[0] + b"\x00" if args[0] else b"")
+        for key_at, row in view.view(_KEYS).scan(start, U64.pack(incarnation + 1)):
+            yield key_at[8:], row[:8] if args[2] else b""
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Removes a slice of removed or cleared values."""
+        if payload != _DROP:
+            _sweep(ctx, payload[:-8], payload[-8:])
+            return
+        state = _state(ctx)
+        end = U64.pack(state.incarnation)
+        rows = list(islice(ctx.table(_VALUES).scan(b"", end), SLICE_VALUES))
+        _drop(ctx, rows)
+        # There are at most as many keys as values, so none is left after the last value.
+        keys = ctx.table(_KEYS)
+        for key_at, _ in list(islice(keys.scan(b"", end), SLICE_VALUES)):
+            keys.delete(key_at)
+        if len(rows) == SLICE_VALUES:
+            ctx.arm(0, _DROP)
+        else:
+            _save(ctx, state._replace(dropping=False))

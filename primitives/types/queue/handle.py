@@ -1,0 +1,191 @@
+"""Queues, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, Overloaded
+from quorate.primitives.handles.gathering import check_whole
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
+from quorate.primitives.handles.many import Walk, fitting
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.queue.machine import OFFER_MANY_MAX, Op, QueryOp, QueueMachine
+from quorate.primitives.wire.codec import Value, encode_value, read_value
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64
+from quorate.primitives.wire.unreadable import Unreadable
+
+
+class QueueFull(Overloaded):
+    """The queue is at its capacity. Offer again after elements were taken."""
+
+    def __init__(self, text: str, offered: int = 0) -> None:
+        super().__init__(text)
+        self.offered: Final = offered
+        """How many elements of the call were appended before."""
+
+
+def _number(index: bytes) -> int:
+    return int(U64.unpack(index)[0])
+
+
+def _listed(index: bytes, row: bytes) -> tuple[Any, int]:
+    return read_value(row[U64.size :]), int(U64.unpack_from(row)[0])
+
+
+class Queue(WatchedHandle):
+    """A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+
+    Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
+    queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
+    without ``capacity`` uses the queue as it is. Give it in every program: the first call creates the queue,
+    even if it is that of a taker.
+
+    :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
+    cancelled, the element returns to its place. **An element is lost** if the client dies, or loses its
+    lease, after the queue has delivered it: there is no acknowledgement, and each element is delivered at
+    most once.
+
+    Other clients may offer bytes that are no value. :meth:`poll` and :meth:`take` remove such an element and
+    raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too. Listings and
+    watches go on and give it in the place of the element.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            jobs = client.queue("documented jobs")
+            await jobs.offer("sweep")
+            await jobs.offer_many(["dust", "mop"])
+            assert await jobs.peek() == "sweep"
+            assert await jobs.take() == "sweep"
+            assert [job async for job in jobs] == ["dust", "mop"]
+            await jobs.clear()
+            assert await jobs.poll("nothing") == "nothing"
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = QueueMachine.TYPE
+    NAME = QueueMachine.NAME
+    SETTING = "capacity"
+    EVENTS = EventShape(value=read_value, key=_number, page=QueryOp.PAGE, row=_listed)
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, capacity: int | None = None,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        if capacity is not None and check_int64(capacity, "capacity") < 1:
+            raise ValueError(f"a queue's capacity is from 1, not {capacity}")
+        config = None if capacity is None else U64.pack(capacity)
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+
+    async def offer(self, value: Value) -> int:
+        """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
+        capacity."""
+        answer = await self._port.command(self._ref, Op.OFFER, [], encode_value(value))
+        if answer.code != Code.OK:
+            raise self._full(0)
+        return answer.revision
+
+    async def offer_many(self, values: Iterable[Value]) -> None:
+        """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
+        side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
+        how many elements were appended before."""
+        encoded = [encode_value(value) for value in values]
+        start = 0
+        while start < len(encoded):
+            end = min(start + OFFER_MANY_MAX, len(encoded))
+            end = start + fitting([len(value) for value in encoded[start:end]], VALUE_BYTES_MAX)
+            part = encoded[start:end]
+            check_whole(self._port, len(part), len(encoded))
+            lengths = [len(value) for value in part]
+            answer = await self._port.command(self._ref, Op.OFFER_MANY, lengths, b"".join(part))
+            if answer.code != Code.OK:
+                raise self._full(start)
+            start = end
+
+    def _full(self, offered: int) -> QueueFull:
+        text = f"the queue {self.name!r} has no room for more; offer again when elements were taken"
+        return QueueFull(text, offered)
+
+    async def poll(self, default: Any = None) -> Value:
+        """Removes the first element and returns it, or ``default`` if there is none."""
+        answer = await self._port.command(self._ref, Op.POLL, [], deferred=True)
+        return self._taken(answer.result) if answer.code == Code.OK else default
+
+    def _taken(self, result: bytes) -> Value:
+        value = read_value(result[U64.size :])
+        if isinstance(value, Unreadable):
+            raise value.named(f"an element taken from the queue {self.name!r}", "it is removed")
+        return value
+
+    async def take(self) -> Value:
+        """Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
+        served in the order of their calls.
+
+        Raises SessionLost if the lease is lost while waiting, Overloaded if too many callers wait. A
+        cancelled call leaves the queue as it was; withdrawing may take up to a second.
+        """
+        answer = await self._port.command(self._ref, Op.TAKE, [], deferred=True)
+        return self._taken(answer.result)
+
+    async def peek(self, default: Any = None, *, read: ReadLevel | None = None) -> Value:
+        """Returns the first element without removing it, or ``default`` if there is none."""
+        answer = await self._port.query(self._ref, QueryOp.PEEK, [], read=read or self._read)
+        if answer is None or answer.code != Code.OK:
+            return default
+        value = read_value(answer.result[U64.size :])
+        if isinstance(value, Unreadable):
+            raise value.named(f"the first element of the queue {self.name!r}", "poll it to remove it")
+        return value
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of elements, without those on their way to a caller."""
+        answer = await self._port.query(self._ref, QueryOp.SIZE, [], read=read or self._read)
+        return 0 if answer is None else int(U64.unpack(answer.result)[0])
+
+    async def clear(self) -> None:
+        """Removes all elements at once. An element on its way to a caller does not return, even if that call
+        is cancelled."""
+        await self._port.command(self._ref, Op.CLEAR, [])
+
+    def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[Value]:
+        """Iterates over the elements in their order, with ``async for``, and leaves them in the queue. Each
+        page of up to 1,000 elements and 256 KiB is read at one moment."""
+        return Walk(
+            self._port, self._ref, QueryOp.PAGE, lambda _, row: read_value(row[U64.size :]), values=True,
+            read=read or self._read,
+        )
+
+    def __aiter__(self) -> AsyncIterator[Value]:
+        """Like :meth:`elements`."""
+        return self.elements()
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on: ``async with queue.watch() as events``. An element that is offered
+        or returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
+        key is the element's index, which grows along the queue. The options are those of
+        :meth:`Map.watch`."""
+        return self._watch(
+            position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes,
+        )
+
+
+publish(Queue, QueueFull)

@@ -1,0 +1,353 @@
+"""The replicated half of queues.
+
+An element has an index, which only grows, and a row with the id of the event that offered it; the value is
+that of the event. POLL and TAKE remove the element and answer with it, and the group stores the answer until
+the client has acknowledged it. If the client cancels the call, the element returns to its index. TAKE on an
+empty queue waits in a line (see ``line``). The command that offers an element serves the first waiter; if it
+meets many waiters of ended sessions, a timer continues.
+
+CLEAR raises the lowest valid index, which hides the elements at once, and removes their rows in slices.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from itertools import islice
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_VALUE,
+    CONDITION,
+    PENDING,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    cut,
+)
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.operations import (
+    CLEAR,
+    PAGE_BY_INDEX,
+    SIZE,
+    Body,
+    Length,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+OFFER_MANY_MAX: Final = 200
+"""Elements of one command."""
+SLICE_ROWS: Final = 250
+"""Cleared elements that one slice removes."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs. An element is answered as its index (8 bytes) and value."""
+
+    OFFER: Final = 1
+    """``[]``, body: the value. CONDITION if the queue is full."""
+    OFFER_MANY: Final = 2
+    """``[length, ...]``, body: the values. CONDITION if there is no room for all."""
+    POLL: Final = 3
+    """``[]``; answers the first element, or CONDITION if there is none."""
+    TAKE: Final = 4
+    """``[]``; answers the first element; the reply is deferred while there is none."""
+    CLEAR: Final = 5
+    """``[]``."""
+
+
+class QueryOp:
+    """Queries."""
+
+    PEEK: Final = 1
+    """``[]``; the first element, or CONDITION."""
+    SIZE: Final = 2
+    """``[]``; 8 bytes."""
+    PAGE: Final = 3
+    """``[after, rows, values]``: a page of the elements after the index ``after`` (empty: all): their
+    indexes, with revision and value; see ``pages``."""
+
+
+_STATE_TABLE: Final = 0
+_ELEMENTS: Final = 1
+"""Index, 8 bytes → id of the event that has the value."""
+_LINE: Final = Line(2)
+
+_STATE: Final = struct.Struct(">QQQQQI?")
+_BAD_OP: Final = bad_op("queue")
+_OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many wait for elements of this queue")
+_DROP: Final = b"\x00"
+_SERVE: Final = b"\x01"
+
+
+class _State(NamedTuple):
+    """The one row of ``_STATE_TABLE``."""
+
+    head: int = 0
+    """No element has a lower index."""
+    tail: int = 0
+    """The next element's index."""
+    cleared: int = 0
+    """Elements with lower indexes are cleared."""
+    size: int = 0
+    served: int = 0
+    """The ticket, a revision, of the last waiter that left the head of the line."""
+    waiting: int = 0
+    """The number of waiters in the line, including those of ended sessions."""
+    dropping: bool = False
+    """Whether a timer is armed to remove cleared elements."""
+
+
+def _state(view: View) -> _State:
+    row = view.view(_STATE_TABLE).get(b"")
+    return _State() if row is None else tuple.__new__(_State, _STATE.unpack(row))
+
+
+def _save(ctx: Context, state: _State) -> None:
+    ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state))
+
+
+def raised(row: bytes, by: int) -> bytes:
+    """Returns the row of the queue's state with the next element ``by`` indexes further on. A restored
+    cluster skips those that were used after the backup."""
+    state: _State = tuple.__new__(_State, _STATE.unpack(row))
+    return _STATE.pack(*state._replace(tail=min(INT_MAX, state.tail + by)))
+
+
+def _first(view: View, state: _State) -> tuple[bytes, bytes]:
+    """Returns the index and event id of the first element. The queue must not be empty."""
+    elements, head = view.view(_ELEMENTS), U64.pack(state.head)
+    event_id = elements.get(head)
+    if event_id is not None:  # The usual case; a scan would have to read the store.
+        return head, event_id
+    found = next(elements.scan(head), None)
+    if found is None:
+        raise InvariantViolation(f"a queue lacks {state.size} elements that it counts")
+    return found
+
+
+def _value(view: View, event_id: bytes) -> bytes:
+    value = view.event(event_id)
+    if value is None:
+        raise InvariantViolation("an element without the event that offered it")
+    return value
+
+
+def _append(ctx: Context, index: bytes, value: bytes) -> None:
+    event_id = ctx.emit(EventKind.PUT, index, value, kept=True)
+    ctx.table(_ELEMENTS).put(index, event_id)
+
+
+def _shift(ctx: Context, state: _State) -> tuple[_State, Result]:
+    """Removes the first element. Returns the new state and the answer. The queue must not be empty."""
+    index, event_id = _first(ctx, state)
+    ctx.table(_ELEMENTS).delete(index)
+    ctx.emit(EventKind.REMOVED, index, previous=event_id)
+    state = state._replace(head=U64.unpack(index)[0] + 1, size=state.size - 1)
+    return state, (Code.OK, index + _value(ctx, event_id))
+
+
+def _serve(ctx: Context, state: _State) -> None:
+    """Delivers elements to waiters and saves the state. After ``SLICE_WAITERS`` waiters, a timer
+    continues."""
+    for _ in range(SLICE_WAITERS):
+        if not state.size or not state.waiting:
+            break
+        entry = _LINE.first(ctx, U64.pack(state.served))
+        if entry is None:
+            raise InvariantViolation(f"a queue's line lacks {state.waiting} takers that it counts")
+        _LINE.remove(ctx, entry)
+        state = state._replace(served=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
+        session = entry.session
+        if ctx.alive(session):
+            ctx.unhold(session)
+            state, answer = _shift(ctx, state)
+            ctx.answer(entry.waiter, answer)
+    if state.size and state.waiting:
+        ctx.arm(0, _SERVE)
+    _save(ctx, state)
+
+
+def _offer(ctx: Context, values: list[bytes]) -> Result:
+    state = _state(ctx)
+    config = ctx.config
+    if len(config) == U64.size and state.size + len(values) > U64.unpack(config)[0]:
+        return CONDITION
+    tail = state.tail
+    for value in values:
+        _append(ctx, U64.pack(tail), value)
+        tail += 1
+    state = state._replace(tail=tail, size=state.size + len(values))
+    if state.waiting:
+        _serve(ctx, state)
+    else:
+        _save(ctx, state)
+    return OK
+
+
+def _offer_one(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args:
+        return BAD_ARGS
+    if not body:
+        return BAD_VALUE
+    return TOO_LARGE if len(body) > VALUE_BYTES_MAX else _offer(ctx, [body])
+
+
+def _offer_many(ctx: Context, args: list[Any], body: bytes) -> Result:
+    values = cut(body, args, OFFER_MANY_MAX)
+    return _offer(ctx, values) if isinstance(values, list) else values
+
+
+def _poll(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    state = _state(ctx)
+    if not state.size:
+        return CONDITION
+    state, answer = _shift(ctx, state)
+    _save(ctx, state)
+    return answer
+
+
+def _take(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    state = _state(ctx)
+    if state.size and not state.waiting:
+        state, answer = _shift(ctx, state)
+        _save(ctx, state)
+        return answer
+    if state.waiting >= WAITERS_MAX:
+        return _OVERLOADED
+    _LINE.join(ctx, U64.pack(ctx.revision))
+    _save(ctx, state._replace(waiting=state.waiting + 1))
+    return PENDING
+
+
+def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    state = _state(ctx)
+    if state.tail > state.cleared:
+        if state.size and not state.dropping:
+            ctx.arm(0, _DROP)
+        if state.size:
+            ctx.emit(EventKind.CLEARED, b"")
+        dropping = state.dropping or state.size > 0
+        _save(ctx, state._replace(head=state.tail, cleared=state.tail, size=0, dropping=dropping))
+    return OK
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.OFFER: _offer_one,
+    Op.OFFER_MANY: _offer_many,
+    Op.POLL: _poll,
+    Op.TAKE: _take,
+    Op.CLEAR: _clear,
+}
+
+
+class QueueMachine(Machine):
+    """The replicated half of :class:`Queue`."""
+
+    TYPE = 21
+    NAME = "queue"
+    OPERATIONS = Operations(
+        {
+            Op.OFFER: Operation("OFFER", body=Body.VALUE, space=Space.TAKES),
+            Op.OFFER_MANY: Operation(
+                "OFFER_MANY", each=(Length(),), most=OFFER_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+            ),
+            Op.POLL: Operation("POLL", space=Space.FREES),
+            Op.TAKE: Operation("TAKE", deferred=True, space=Space.NEEDED),
+            Op.CLEAR: CLEAR,
+        },
+        {QueryOp.PEEK: Operation("PEEK"), QueryOp.SIZE: SIZE, QueryOp.PAGE: PAGE_BY_INDEX},
+        has_capacity=True,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command = _COMMANDS.get(op)
+        return _BAD_OP if command is None else command(ctx, args, body)
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether the queue is empty, or others wait."""
+        state = _state(view)
+        return not state.size or state.waiting > 0
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        state = _state(view)
+        if op == QueryOp.PAGE and not body:
+            if not asks_page(args):
+                return BAD_ARGS
+            after, rows_max, values = args
+            if type(after) is not bytes or len(after) not in (0, U64.size):
+                return BAD_ARGS
+            start = max(U64.pack(state.head), after + b"\x00" if after else b"")
+            rows = view.view(_ELEMENTS).scan(start)
+            found = ((index, id[:8] + _value(view, id) if values else b"") for index, id in rows)
+            return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+        if args or body:
+            return BAD_ARGS
+        if op == QueryOp.SIZE:
+            return Code.OK, U64.pack(state.size)
+        if op != QueryOp.PEEK:
+            return _BAD_OP
+        if not state.size:
+            return CONDITION
+        index, event_id = _first(view, state)
+        return Code.OK, index + _value(view, event_id)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to serve waiters, or removes a slice of cleared elements."""
+        state = _state(ctx)
+        if payload == _SERVE:
+            _serve(ctx, state)
+            return
+        elements = ctx.table(_ELEMENTS)
+        cleared = list(islice(elements.scan(b"", U64.pack(state.cleared)), SLICE_ROWS))
+        for index, event_id in cleared:
+            elements.delete(index)
+            ctx.release(event_id)
+        if len(cleared) == SLICE_ROWS:
+            ctx.arm(0, _DROP)
+        else:
+            _save(ctx, state._replace(dropping=False))
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Removes a slice of the session's waiters."""
+        entries = _LINE.drop(ctx, session)
+        if entries:
+            state = _state(ctx)
+            _save(ctx, state._replace(waiting=state.waiting - len(entries)))
+        return len(entries) < SLICE_WAITERS
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a waiter, or returns its element to its index."""
+        if granted is None:
+            if _LINE.withdraw(ctx, waiter) is not None:
+                state = _state(ctx)
+                _save(ctx, state._replace(waiting=state.waiting - 1))
+        elif len(granted) > U64.size:
+            self._put_back(ctx, granted[: U64.size], granted[U64.size :])
+        return OK
+
+    def _put_back(self, ctx: Context, index: bytes, value: bytes) -> None:
+        """Returns an element to its index, unless the queue was cleared meanwhile."""
+        state = _state(ctx)
+        (number,) = U64.unpack(index)
+        if state.cleared <= number < state.tail:
+            _append(ctx, index, value)
+            _serve(ctx, state._replace(head=min(state.head, number), size=state.size + 1))

@@ -1,0 +1,171 @@
+"""Read-write locks, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from typing import Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.callers import OpenBlocks
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, LeaseState, ReadLevel
+from quorate.primitives.handles.holding import Acquirer, Held
+from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.permits import GRANT
+from quorate.primitives.types.read_write_lock.machine import ALL, Op, QueryOp, ReadWriteLockMachine
+from quorate.primitives.wire.records import U64, Answer
+
+
+class ReadGrant(Held):
+    """A lock that this client holds for reading, until it releases it or loses its lease.
+
+    ``async with grant:`` runs a block and then releases the lock; see :class:`ReadWriteLock`. A grant can be
+    entered once.
+    """
+
+    WHAT = "the lock"
+
+    __slots__ = ()
+
+    async def _send_release(self) -> Answer:
+        return await self._port.command(self._ref, Op.RELEASE, [self.token], carry_on=True)
+
+
+class WriteGrant(ReadGrant):
+    """A lock that this client holds for writing, until it releases it, downgrades it or loses its lease.
+
+    ``async with grant:`` runs a block and then releases the lock; see :class:`ReadWriteLock`. A grant can be
+    entered once.
+    """
+
+    __slots__ = ()
+
+    async def downgrade(self) -> bool:
+        """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
+        Returns False if it was already lost or released.
+
+        The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+        """
+        if self.state not in (LeaseState.CONNECTED, LeaseState.SUSPENDED):
+            return False
+        answer = await self._port.command(self._ref, Op.DOWNGRADE, [self.token], carry_on=True)
+        return answer.code == Code.OK
+
+
+@dataclass(frozen=True, slots=True)
+class ReadWriteHolder:
+    """A holder of a read-write lock."""
+
+    session: int
+    """The number of the holder's session in the lock's group. ``quorate session ls`` shows it."""
+    token: int
+    """The grant's fencing token."""
+    writes: bool
+    """Whether it holds the lock for writing."""
+
+
+def _holder(key: bytes, row: bytes) -> ReadWriteHolder:
+    session, token = GRANT.unpack(key)
+    return ReadWriteHolder(session, token, row == U64.pack(ALL))
+
+
+async def _ask(port: ClientPort, ref: Reference, op: int, *, wait: bool) -> tuple[int, Lease] | None:
+    """Asks for the lock. Returns the token, and the lease that it depends on."""
+    answer = await port.command(ref, op, [wait], deferred=True)
+    return (int(U64.unpack(answer.result)[0]), port.lease(ref)) if answer.code == Code.OK else None
+
+
+class ReadLock(Acquirer[ReadGrant]):
+    """The reading side of a read-write lock: ``async with lock.read():`` holds it for a block."""
+
+    __slots__ = ("_blocks", "_port", "_ref")
+
+    def __init__(self, port: ClientPort, ref: Reference) -> None:
+        self._port: Final = port
+        self._ref: Final = ref
+        self._blocks = OpenBlocks()
+
+    async def _ask(self, *, wait: bool) -> ReadGrant | None:
+        granted = await _ask(self._port, self._ref, Op.READ, wait=wait)
+        return None if granted is None else ReadGrant(self._port, self._ref, *granted)
+
+
+class WriteLock(Acquirer[WriteGrant]):
+    """The writing side of a read-write lock: ``async with lock.write():`` holds it for a block."""
+
+    __slots__ = ("_blocks", "_port", "_ref")
+
+    def __init__(self, port: ClientPort, ref: Reference) -> None:
+        self._port: Final = port
+        self._ref: Final = ref
+        self._blocks = OpenBlocks()
+
+    async def _ask(self, *, wait: bool) -> WriteGrant | None:
+        granted = await _ask(self._port, self._ref, Op.WRITE, wait=wait)
+        return None if granted is None else WriteGrant(self._port, self._ref, *granted)
+
+
+class ReadWriteLock(Handle):
+    """A lock for many readers or one writer at a time, among all clients of the cluster.
+
+    ``async with client.read_write_lock("name").read():`` holds it for a block together with other readers,
+    and ``.write()`` alone. Requests are served in their order, so a writer waits only for those that came
+    before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade` turns a writer into
+    a reader.
+
+    If the client cannot reach the cluster for its session timeout, it loses its lease: the block is cancelled
+    and SessionLost raised, unless the block raised another error. Leaving the block releases the lock. In a
+    cancelled block that may take up to a second.
+
+    A writer's fencing token, ``grant.token``, is higher than those of all former holders. Send it along with
+    each write, and have the resource reject lower tokens than that of the last writer.
+
+    The lock is not reentrant: a task that holds it for reading and asks to write waits for itself.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            prices = client.read_write_lock("documented prices")
+            async with prices.read(), prices.read():
+                assert await prices.write().try_acquire() is None
+            async with prices.write() as grant:
+                assert await prices.read().try_acquire() is None
+                await grant.downgrade()
+                async with prices.read():
+                    assert len([holder async for holder in prices.holders()]) == 2
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = ReadWriteLockMachine.TYPE
+    NAME = ReadWriteLockMachine.NAME
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+
+    def read(self) -> ReadLock:
+        """The reading side, to acquire for a block or by calls."""
+        return ReadLock(self._port, self._ref)
+
+    def write(self) -> WriteLock:
+        """The writing side, to acquire for a block or by calls."""
+        return WriteLock(self._port, self._ref)
+
+    def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[ReadWriteHolder]:
+        """Iterates over the holders, with ``async for``. Each page of up to 1,000 is read at one moment."""
+        return Walk(
+            self._port, self._ref, QueryOp.PAGE, _holder, values=True, read=read or self._read
+        )
+
+
+publish(ReadGrant, ReadLock, ReadWriteHolder, ReadWriteLock, WriteGrant, WriteLock)

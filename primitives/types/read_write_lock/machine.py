@@ -1,0 +1,108 @@
+"""The replicated half of read-write locks: a reader holds one of many permits, and the writer all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op
+from quorate.primitives.replicated.machine import Context, Machine, Result, View
+from quorate.primitives.replicated.permits import PAGE, Permits
+from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.limits import LOCK_IDLE_MS
+from quorate.primitives.wire.operations import TOKEN, Boolean, Operation, Operations, Space
+
+
+class Op:
+    """Commands. Never renumber: they are in logs. A grant is answered as its token, 8 bytes; the reply is
+    deferred with ``wait``, and otherwise CONDITION if the lock cannot be granted at once."""
+
+    READ: Final = 1
+    """``[wait]``."""
+    WRITE: Final = 2
+    """``[wait]``."""
+    RELEASE: Final = 3
+    """``[token]``; CONDITION if this session does not hold that grant."""
+    DOWNGRADE: Final = 4
+    """``[token]``: the grant is one for reading from now on. CONDITION as for RELEASE."""
+
+
+class QueryOp:
+    """Queries."""
+
+    PAGE: Final = 1
+    """``[after, rows, values]``: a page of the grants after one (empty: all): session and token, with the
+    number of permits, which is :data:`ALL` for the writer; see ``pages``."""
+
+
+ALL: Final = 1 << 32
+"""The permits of a writer."""
+_PERMITS: Final = Permits(ALL)
+_WAIT: Final = Boolean("wait")
+
+
+class ReadWriteLockMachine(Machine):
+    """The replicated half of :class:`ReadWriteLock`."""
+
+    TYPE = 31
+    NAME = "read_write_lock"
+    HOLDS_ONLY = True
+    IDLE_MS = LOCK_IDLE_MS
+    OPERATIONS = Operations(
+        {
+            Op.READ: Operation("READ", _WAIT, deferred=True, space=Space.NEEDED),
+            Op.WRITE: Operation("WRITE", _WAIT, deferred=True, space=Space.NEEDED),
+            Op.RELEASE: Operation("RELEASE", TOKEN, space=Space.FREES),
+            Op.DOWNGRADE: Operation("DOWNGRADE", TOKEN, space=Space.NEEDED),
+        },
+        {QueryOp.PAGE: PAGE},
+        level=LEVEL_OF_MORE_TYPES,
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if not Op.READ <= op <= Op.DOWNGRADE:
+            return bad_op(self.NAME)
+        if body or len(args) != 1:
+            return BAD_ARGS
+        if op == Op.READ or op == Op.WRITE:
+            if type(args[0]) is not bool:
+                return BAD_ARGS
+            return _PERMITS.acquire(ctx, ALL if op == Op.WRITE else 1, wait=args[0])
+        if type(args[0]) is not int:
+            return BAD_ARGS
+        return _PERMITS.release(ctx, ctx.session, args[0], keep=1 if op == Op.DOWNGRADE else 0)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers PAGE."""
+        return bad_op(self.NAME) if op != QueryOp.PAGE or body else _PERMITS.page(view, args)
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether the lock is taken."""
+        return _PERMITS.would_wait(view, ALL if op == Op.WRITE else 1)
+
+    def keeper(self, view: View) -> int | None:
+        """A reader, or the writer."""
+        return _PERMITS.keeper(view)
+
+    def is_awaited(self, view: View) -> bool:
+        """Whether its line has requests."""
+        return _PERMITS.state(view).waiting > 0
+
+    def claims(self, view: View) -> Iterator[Claim]:
+        """The readers or the writer, and those that wait."""
+        for session, waits, permits, number in _PERMITS.claims(view):
+            yield Claim(session, waits, "read" if permits == 1 else "write", b"", number)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to serve requests."""
+        _PERMITS.serve(ctx, _PERMITS.state(ctx))
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Frees what the session holds, and removes its requests, in slices."""
+        return _PERMITS.session_ended(ctx, session)
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a request, or releases what it was granted. Does nothing if it is neither."""
+        return _PERMITS.withdraw(ctx, waiter, granted)

@@ -1,0 +1,206 @@
+"""Semaphores, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final, TypeVar
+
+from quorate.primitives.errors import Code, ConfigMismatch, QuorateError
+from quorate.primitives.handles.callers import OpenBlocks
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Handle, Lease, ReadLevel, check_int64
+from quorate.primitives.handles.holding import Acquirer, Held
+from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.permits import GRANT
+from quorate.primitives.types.semaphore.machine import PERMITS_MAX, Op, QueryOp, SemaphoreMachine
+from quorate.primitives.wire.records import U64, Answer
+
+T = TypeVar("T")
+
+
+class TooFewPermits(QuorateError):
+    """The semaphore has fewer permits in all than the call asks for. Ask for fewer, or resize it."""
+
+
+class Permit(Held):
+    """Permits that this client holds until it releases them or loses its lease.
+
+    ``async with permit:`` runs a block and then releases them; see :class:`Semaphore`. A permit can be
+    entered once.
+    """
+
+    WHAT = "the permit"
+
+    __slots__ = ("count",)
+
+    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, count: int) -> None:
+        super().__init__(port, ref, token, lease)
+        self.count: Final = count
+        """The number of permits."""
+
+    async def _send_release(self) -> Answer:
+        return await self._port.command(self._ref, Op.RELEASE, [self.token], carry_on=True)
+
+
+@dataclass(frozen=True, slots=True)
+class PermitHolder:
+    """One grant of a semaphore's permits."""
+
+    session: int
+    """The number of the holder's session in the semaphore's group. ``quorate session ls`` shows it."""
+    token: int
+    """The grant's fencing token."""
+    count: int
+    """The number of permits."""
+
+
+@dataclass(frozen=True, slots=True)
+class PermitCounts:
+    """The numbers of a semaphore's permits at one moment."""
+
+    limit: int
+    """All permits, free or taken."""
+    available: int
+    """The free ones."""
+    waiting: int
+    """The number of calls that wait."""
+
+
+def _count(permits: int) -> int:
+    if not 1 <= check_int64(permits, "the number of permits") <= PERMITS_MAX:
+        raise ValueError(f"the number of permits is 1 to {PERMITS_MAX}, not {permits}")
+    return permits
+
+
+def _counts(answer: Answer) -> PermitCounts:
+    return PermitCounts(*(int(U64.unpack_from(answer.result, at)[0]) for at in (0, 8, 16)))
+
+
+def _holder(key: bytes, row: bytes) -> PermitHolder:
+    session, token = GRANT.unpack(key)
+    return PermitHolder(session, token, U64.unpack(row)[0])
+
+
+class Semaphore(Handle, Acquirer[Permit]):
+    """A number of permits for all clients of the cluster, such as ten connections to a database.
+
+    ``async with client.semaphore("name", permits=10):`` holds one permit for a block, and waits for it first
+    if none is free. ``async with await semaphore.acquire(3):`` holds three. Calls are served in their order:
+    one that wants many permits is not passed over by later ones that want few.
+
+    ``permits`` is their number if this call creates the semaphore; without it there is one. Another handle
+    must give the same number or none. :meth:`resize` changes the number later. Handles may then give the
+    first number, the present one or none.
+
+    If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its permits
+    become free together: the block is cancelled and SessionLost raised, unless the block raised another
+    error. Leaving the block releases the permits. In a cancelled block that may take up to a second.
+
+    Each grant has a fencing token, ``permit.token``, higher than all earlier ones. Any task may hold several
+    grants, and only the grant itself releases its permits.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            connections = client.semaphore("documented connections", permits=3)
+            async with connections, await connections.acquire(2):
+                assert await connections.available() == 0
+                assert await connections.try_acquire() is None
+            assert await connections.available() == 3
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = SemaphoreMachine.TYPE
+    NAME = SemaphoreMachine.NAME
+    SETTING = "permits"
+
+    __slots__ = ("_blocks", "_first")
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, permits: int | None = None,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        config = None if permits is None else U64.pack(_count(permits))
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+        self._first: Final = permits or 1
+        self._blocks = OpenBlocks()
+
+    async def acquire(self, permits: int = 1) -> Permit:
+        """Waits until this many permits are free and no earlier call waits for some, and takes them.
+
+        Raises TooFewPermits if the semaphore has fewer in all, SessionLost if the lease is lost while
+        waiting, and Overloaded if too many calls wait. A cancelled call leaves neither a request nor a grant
+        behind, which may take up to a second.
+        """
+        permit = await self._take(Op.ACQUIRE, _count(permits))
+        if permit is None:
+            raise TooFewPermits(f"the semaphore {self.name!r} has fewer than {permits} permits in all")
+        return permit
+
+    async def try_acquire(self, permits: int = 1) -> Permit | None:
+        """Takes this many permits, or returns None if fewer are free or other calls wait. A cancelled call
+        leaves no grant behind."""
+        return await self._take(Op.TRY_ACQUIRE, _count(permits))
+
+    async def _call(self, make: Callable[[], Awaitable[T]]) -> T:
+        """Makes a call. If the semaphore was created with another number of permits than this handle asks
+        for, but has that number now, the handle uses it as it is."""
+        try:
+            return await make()
+        except ConfigMismatch:
+            free = self._as_it_is()
+            answer = await self._port.query(free, QueryOp.STATE, [], read=LINEARIZABLE)
+            if answer is None:
+                raise
+            present = _counts(answer).limit
+            if present != self._first:
+                raise ConfigMismatch(
+                    f"{self.name!r} exists with permits={present}, not permits={self._first}; "
+                    "leave permits out to use it as it is"
+                ) from None
+            self._ref = free
+        return await make()
+
+    def _as_it_is(self) -> Reference:
+        """The semaphore with whatever number of permits."""
+        return Reference(self.namespace, self._ref.name, self.TYPE, None, None)
+
+    async def _take(self, op: int, permits: int) -> Permit | None:
+        answer = await self._call(lambda: self._port.command(self._ref, op, [permits], deferred=True))
+        if answer.code != Code.OK:
+            return None
+        lease = self._port.lease(self._ref)
+        return Permit(self._port, self._ref, U64.unpack(answer.result)[0], lease, permits)
+
+    async def resize(self, permits: int) -> None:
+        """Sets the number of all permits. Those that are held stay held, even if they are more. A call that
+        waits for more than there are now raises TooFewPermits when its turn comes."""
+        number = _count(permits)
+        await self._call(lambda: self._port.command(self._ref, Op.RESIZE, [number]))
+
+    async def available(self, *, read: ReadLevel | None = None) -> int:
+        """Returns how many permits are free."""
+        return (await self.counts(read=read)).available
+
+    async def counts(self, *, read: ReadLevel | None = None) -> PermitCounts:
+        """Returns the numbers of all permits, of free ones, and of calls that wait."""
+        answer = await self._call(
+            lambda: self._port.query(self._ref, QueryOp.STATE, [], read=read or self._read)
+        )
+        return PermitCounts(self._first, self._first, 0) if answer is None else _counts(answer)
+
+    def holders(self, *, read: ReadLevel | None = None) -> AsyncIterator[PermitHolder]:
+        """Iterates over the grants, with ``async for``. Each page of up to 1,000 is read at one moment."""
+        return Walk(
+            self._port, self._as_it_is(), QueryOp.PAGE, _holder, values=True, read=read or self._read
+        )
+
+
+publish(Permit, PermitCounts, PermitHolder, Semaphore, TooFewPermits)

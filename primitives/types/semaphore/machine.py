@@ -1,0 +1,122 @@
+"""The replicated half of semaphores; see ``permits``."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.permits import PAGE, Permits
+from quorate.primitives.wire.claims import Claim
+from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.operations import TOKEN, Number, Operation, Operations, Space
+from quorate.primitives.wire.records import U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    ACQUIRE: Final = 1
+    """``[permits]``; answers the token as 8 bytes, deferred while too few permits are free. CONDITION if the
+    semaphore has fewer in all."""
+    TRY_ACQUIRE: Final = 2
+    """``[permits]``; answers the token, or CONDITION if too few are free or others wait."""
+    RELEASE: Final = 3
+    """``[token]``; CONDITION if this session does not hold that grant."""
+    RESIZE: Final = 4
+    """``[permits]``."""
+
+
+class QueryOp:
+    """Queries."""
+
+    STATE: Final = 1
+    """``[]``; answers the number of all permits, of free ones, and of requests that wait, 8 bytes each."""
+    PAGE: Final = 2
+    """``[after, rows, values]``: a page of the grants after one (empty: all): session and token, with the
+    number of permits; see ``pages``."""
+
+
+PERMITS_MAX: Final = INT_MAX // 2
+"""The sum of what is taken and a request must fit into 64 bits."""
+PERMITS: Final = Number("permits", 1, PERMITS_MAX)
+_PERMITS: Final = Permits(1)
+_DRAINS: Final[Result] = (
+    Code.OVERLOADED, b"the semaphore was deleted, and its holders have not let go yet: try again later"
+)
+
+
+class SemaphoreMachine(Machine):
+    """The replicated half of :class:`Semaphore`. Its configuration is the first number of permits."""
+
+    TYPE = 30
+    NAME = "semaphore"
+    HOLDS_ONLY = True
+    OPERATIONS = Operations(
+        {
+            Op.ACQUIRE: Operation("ACQUIRE", PERMITS, deferred=True, space=Space.NEEDED),
+            Op.TRY_ACQUIRE: Operation("TRY_ACQUIRE", PERMITS, space=Space.NEEDED),
+            Op.RELEASE: Operation("RELEASE", TOKEN, space=Space.FREES),
+            Op.RESIZE: Operation("RESIZE", PERMITS, space=Space.NEEDED),
+        },
+        {QueryOp.STATE: Operation("STATE"), QueryOp.PAGE: PAGE},
+        has_capacity=True,
+        level=LEVEL_OF_MORE_TYPES,
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if not Op.ACQUIRE <= op <= Op.RESIZE:
+            return bad_op(self.NAME)
+        if body or len(args) != 1 or type(args[0]) is not int:
+            return BAD_ARGS
+        if op == Op.RELEASE:
+            return _PERMITS.release(ctx, ctx.session, args[0])
+        if not within(args[0], 1, PERMITS_MAX):
+            return BAD_ARGS
+        if op == Op.RESIZE:
+            if not ctx.use():
+                return _DRAINS
+            _PERMITS.resize(ctx, args[0])
+            return OK
+        return _PERMITS.acquire(ctx, args[0], wait=op == Op.ACQUIRE)
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if op == QueryOp.PAGE and not body:
+            return _PERMITS.page(view, args)
+        if op != QueryOp.STATE:
+            return bad_op(self.NAME)
+        if args or body:
+            return BAD_ARGS
+        state = _PERMITS.state(view)
+        return Code.OK, b"".join(map(U64.pack, (state.limit, _PERMITS.free(view), state.waiting)))
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether too few permits are free."""
+        return _PERMITS.would_wait(view, args[0])
+
+    def keeper(self, view: View) -> int | None:
+        """A session with permits."""
+        return _PERMITS.keeper(view)
+
+    def claims(self, view: View) -> Iterator[Claim]:
+        """The sessions with permits, and those that wait for some."""
+        for session, waits, permits, number in _PERMITS.claims(view):
+            what = f"{permits} permits" if permits > 1 else "1 permit"
+            yield Claim(session, waits, what, b"", number)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Continues to serve requests."""
+        _PERMITS.serve(ctx, _PERMITS.state(ctx))
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Frees the session's permits, and removes its requests, in slices."""
+        return _PERMITS.session_ended(ctx, session)
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a request, or releases what it was granted. Does nothing if it is neither."""
+        return _PERMITS.withdraw(ctx, waiter, granted)

@@ -1,0 +1,196 @@
+"""Sets, as users call them."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import AsyncIterator, Iterable
+from functools import partial
+from typing import Any
+
+from quorate.primitives.errors import Code
+from quorate.primitives.handles.gathering import check_whole
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions, together
+from quorate.primitives.handles.many import Walk, everywhere, head
+from quorate.primitives.handles.watch import EventShape
+from quorate.primitives.handles.watching import KeyedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.types.set.machine import MANY_MAX, Op, QueryOp, SetMachine
+from quorate.primitives.wire.codec import Key, encode_key, read_key, read_value
+from quorate.primitives.wire.durations import to_ttl_ms
+from quorate.primitives.wire.records import U32, U64
+
+
+def _listed(element: bytes, row: bytes) -> tuple[None, int]:
+    return None, int(HEADER.unpack_from(row)[0])
+
+
+class Set(KeyedHandle):
+    """Distinct elements, shared by all clients.
+
+    Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1" differ. Anything
+    else raises TypeError, or TooLarge, before it is sent. Other clients may store bytes that are no element.
+    Listings and watches give a ``quorate.Unreadable`` in their place, which :meth:`remove` accepts.
+
+    A set has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. Each element lives in one of them, by its hash. Calls about one element are linearizable. A call
+    about several elements is atomic within a partition at most.
+
+    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an element
+    never expires early, but may be seen a little longer.
+
+    Watches report ``put`` for each element that is added, or added again, ``removed``, ``expired`` and
+    ``cleared``. The element is the event's key; there is no value.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            tags = client.set("documented tags")
+            await tags.clear()
+            assert await tags.add("red")
+            assert not await tags.add("red")
+            assert await tags.add_all(["green", "blue", "red"]) == 2
+            assert await tags.retain_all(["green", "red"]) == 1
+            assert {tag async for tag in tags} == {"green", "red"}
+            assert await tags.remove("red")
+            assert not await tags.contains("red")
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = SetMachine.TYPE
+    NAME = SetMachine.NAME
+    EVENTS = EventShape(value=read_value, key=read_key, page=QueryOp.PAGE, row=_listed)
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
+        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        wanted = check_partitions(partitions, pinned)
+        config = None if wanted is None else b""
+        created = self.PARTITIONS if wanted is None else wanted
+        super().__init__(port, namespace, name, partitions=created, config=config, read=read)
+
+    async def add(self, element: Key, *, ttl: float | None = None) -> bool:
+        """Adds the element. Returns False if the set already had it; then only its time to live changes: to
+        ``ttl`` from now on, or forever without one."""
+        data = encode_key(element)
+        args = [data] if ttl is None else [data, to_ttl_ms(ttl)]
+        return (await self._port.command(self._ref, Op.ADD, args, key=data)).code == Code.OK
+
+    async def remove(self, element: Key) -> bool:
+        """Removes the element. Returns False if the set did not have it."""
+        data = encode_key(element)
+        return (await self._port.command(self._ref, Op.REMOVE, [data], key=data)).code == Code.OK
+
+    async def contains(self, element: Key, *, read: ReadLevel | None = None) -> bool:
+        """Returns whether the set has the element."""
+        data = encode_key(element)
+        level = read or self._read
+        answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], key=data, read=level)
+        return answer is not None and answer.code == Code.OK
+
+    async def add_all(self, elements: Iterable[Key], *, ttl: float | None = None) -> int:
+        """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
+        elements of one partition and is atomic. If the call fails, some elements may have been added."""
+        return await self._many(Op.ADD_ALL, elements, [to_ttl_ms(ttl)], create=True)
+
+    async def discard_all(self, elements: Iterable[Key]) -> int:
+        """Removes the elements and returns how many the set had, in commands like those of
+        :meth:`add_all`."""
+        return await self._many(Op.DISCARD_ALL, elements, [], create=False)
+
+    async def retain_all(self, elements: Iterable[Key]) -> int:
+        """Removes all other elements and returns how many it removed. A command goes through up to 200
+        elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
+        fails, some elements may have been removed."""
+        encoded = _encoded(elements)
+        partitions = await self._port.partitions(self._ref)
+        if partitions is None:
+            return 0
+        kept: dict[int, list[bytes]] = {at: [] for at in range(max(1, partitions))}
+        for at, positions in await self._port.spread(self._ref, encoded) or () if encoded else ():
+            kept[at] = sorted(encoded[position] for position in positions)
+        return sum(await together([partial(self._retain, at, names) for at, names in kept.items()]))
+
+    async def _retain(self, partition: int, kept: list[bytes]) -> int:
+        removed = start = 0
+        after = b""
+        while True:
+            part = kept[start : start + MANY_MAX]
+            longest = max(part, key=len, default=b"")
+            part = part[: max(1, head([after, longest, *part]) - 2)]
+            check_whole(self._port, len(part), len(kept))
+            upto = part[-1] if start + len(part) < len(kept) else b""
+            answer = await self._port.command(self._ref, Op.RETAIN, [after, upto, *part], partition=partition)
+            removed += int(U32.unpack_from(answer.result)[0])
+            after = answer.result[U32.size :] or upto
+            if not after:
+                return removed
+            start = bisect_right(kept, after, start)
+
+    async def _many(self, op: int, elements: Iterable[Key], first: list[Any], *, create: bool) -> int:
+        """Executes the command ``op`` on the elements, in parts, and returns the sum of the answers."""
+        encoded = _encoded(elements)
+
+        async def send(partition: int, positions: list[int]) -> int:
+            total = start = 0
+            names = [encoded[at] for at in positions]
+            while start < len(names):
+                part = names[start : start + MANY_MAX]
+                part = part[: head(part)]
+                check_whole(self._port, len(part), len(names))
+                answer = await self._port.command(self._ref, op, [*first, *part], partition=partition)
+                total += U32.unpack(answer.result)[0]
+                start += len(part)
+            return total
+
+        spread = await self._port.spread(self._ref, encoded, create=create) if encoded else None
+        return sum(await together([partial(send, *part) for part in spread or ()]))
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of elements. Each partition is counted at its own moment."""
+        level = read or self._read
+        answers = await everywhere(
+            self._port,
+            self._ref,
+            lambda p: self._port.query(self._ref, QueryOp.SIZE, [], partition=p, read=level),
+        )
+        return sum(int(U64.unpack(answer.result)[0]) for answer in answers if answer is not None)
+
+    async def clear(self) -> None:
+        """Removes all elements. Each partition is cleared at its own moment."""
+        await everywhere(
+            self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
+        )
+
+    def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
+        """Iterates over the elements with ``async for``, in no particular order. Each page of up to 1,000
+        elements and 256 KiB of one partition is read at one moment. An element that exists throughout comes
+        exactly once; one that is added or removed meanwhile may be missing."""
+        return Walk(
+            self._port, self._ref, QueryOp.PAGE, lambda element, _: read_key(element), values=False,
+            read=read or self._read,
+        )
+
+    def __aiter__(self) -> AsyncIterator[Key]:
+        """Like :meth:`elements`."""
+        return self.elements()
+
+
+def _encoded(elements: Iterable[Key]) -> list[bytes]:
+    """Encodes the elements, without duplicates."""
+    return list(dict.fromkeys(encode_key(element) for element in elements))
+
+
+publish(Set)

@@ -1,0 +1,239 @@
+"""The replicated half of sets. A partition is like a map's whose entries have no values; see ``entries``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import islice
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.replicated import entries
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    is_key,
+    within,
+)
+from quorate.primitives.replicated.entries import ENTRIES, meta_of, write
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX, PAGE_BYTES_MAX, TTL_MS_MAX
+from quorate.primitives.wire.operations import (
+    AFTER_KEY,
+    CLEAR,
+    PAGE_BY_KEY,
+    SIZE,
+    TTL,
+    WANTED_KEY,
+    Bytes,
+    Key,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U32
+
+MANY_MAX: Final = 200
+"""Elements of one command. Each touches up to five rows, with its timer."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    ADD: Final = 1
+    """``[element]`` or ``[element, ttl_ms]``; CONDITION if the set had it; its time to live changes all the
+    same."""
+    REMOVE: Final = 2
+    """``[element]``; CONDITION if the set did not have it."""
+    ADD_ALL: Final = 3
+    """``[ttl_ms, element, ...]``; answers how many were new, 4 bytes."""
+    DISCARD_ALL: Final = 4
+    """``[element, ...]``; answers how many the set had, 4 bytes."""
+    RETAIN: Final = 5
+    """``[after, upto, element, ...]``: removes all other elements after ``after`` (empty: from the first) up
+    to and including ``upto`` (empty: to the last). The given elements are in order. Answers how many it
+    removed, 4 bytes, and, if it stopped early, the last element it looked at."""
+    CLEAR: Final = 6
+    """``[]``."""
+
+
+class QueryOp:
+    """Queries."""
+
+    CONTAINS: Final = 1
+    """``[element]``; CONDITION if the set does not have it."""
+    SIZE: Final = 2
+    """``[]``; 8 bytes."""
+    PAGE: Final = 3
+    """``[after, rows, values]``: a page of the elements after ``after`` (empty: all), in order, with
+    ``entries.HEADER`` or with nothing; see ``pages``."""
+
+
+_BAD_OP: Final = bad_op("set")
+_ELEMENT: Final = Key("element")
+
+
+def _add(ctx: Context, args: list[Any]) -> Result:
+    element, ttl_ms = args if len(args) == 2 else (*args, 0) if len(args) == 1 else (None, None)
+    if not within(ttl_ms, 0, TTL_MS_MAX):
+        return BAD_ARGS
+    if not is_key(element):
+        return BAD_KEY
+    return OK if _put(ctx, element, ttl_ms) else CONDITION
+
+
+def _put(ctx: Context, element: bytes, ttl_ms: int) -> bool:
+    meta = meta_of(ctx)
+    at = meta[:8] + element
+    row = ctx.table(ENTRIES).get(at)
+    write(ctx, at, meta, row, b"", ttl_ms)
+    return row is None
+
+
+def _discard(ctx: Context, element: bytes) -> bool:
+    meta = meta_of(ctx)
+    at = meta[:8] + element
+    row = ctx.table(ENTRIES).get(at)
+    if row is None:
+        return False
+    entries.delete(ctx, at, meta, row)
+    return True
+
+
+def _remove(ctx: Context, args: list[Any]) -> Result:
+    if len(args) != 1 or not is_key(args[0]):
+        return BAD_KEY
+    return OK if _discard(ctx, args[0]) else CONDITION
+
+
+def _add_all(ctx: Context, args: list[Any]) -> Result:
+    if not args or not within(args[0], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    ttl_ms, *elements = args
+    if len(elements) > MANY_MAX:
+        return TOO_LARGE
+    if not all(map(is_key, elements)):
+        return BAD_KEY
+    return Code.OK, U32.pack(sum([_put(ctx, element, ttl_ms) for element in elements]))
+
+
+def _discard_all(ctx: Context, args: list[Any]) -> Result:
+    if len(args) > MANY_MAX:
+        return TOO_LARGE
+    if not all(map(is_key, args)):
+        return BAD_KEY
+    return Code.OK, U32.pack(sum([_discard(ctx, element) for element in args]))
+
+
+def _retain(ctx: Context, args: list[Any]) -> Result:
+    if len(args) < 2:
+        return BAD_ARGS
+    after, upto, *elements = args
+    if len(elements) > MANY_MAX:
+        return TOO_LARGE
+    if not all(is_key(bound) or bound == b"" for bound in (after, upto)) or not all(map(is_key, elements)):
+        return BAD_KEY
+    kept = set(elements)
+    incarnation = meta_of(ctx)[:8]
+    looked = after
+    removed = 0
+    rows = entries.behind(ctx, incarnation, after, values=False)
+    found = [element for element, _ in islice(rows, MANY_MAX)]
+    for element in found:
+        if upto and element > upto:
+            return Code.OK, U32.pack(removed)
+        looked = element
+        if element not in kept:
+            removed += _discard(ctx, element)
+    rest = looked if len(found) == MANY_MAX and looked != upto else b""
+    return Code.OK, U32.pack(removed) + rest
+
+
+def _clear(ctx: Context, args: list[Any]) -> Result:
+    if args:
+        return BAD_ARGS
+    entries.clear(ctx)
+    return OK
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any]], Result]]] = {
+    Op.ADD: _add,
+    Op.REMOVE: _remove,
+    Op.ADD_ALL: _add_all,
+    Op.DISCARD_ALL: _discard_all,
+    Op.RETAIN: _retain,
+    Op.CLEAR: _clear,
+}
+
+
+class SetMachine(Machine):
+    """The replicated half of :class:`Set`."""
+
+    TYPE = 20
+    NAME = "set"
+    OPERATIONS = Operations(
+        {
+            Op.ADD: Operation(
+                "ADD", _ELEMENT, TTL, optional=1, space=Space.TAKES, replaces=QueryOp.CONTAINS
+            ),
+            Op.REMOVE: Operation("REMOVE", WANTED_KEY, space=Space.FREES),
+            Op.ADD_ALL: Operation("ADD_ALL", TTL, each=(_ELEMENT,), most=MANY_MAX, space=Space.TAKES),
+            Op.DISCARD_ALL: Operation("DISCARD_ALL", each=(WANTED_KEY,), most=MANY_MAX, space=Space.FREES),
+            Op.RETAIN: Operation(
+                "RETAIN", AFTER_KEY, Bytes("up to", 0, ENCODED_KEY_BYTES_MAX), each=(WANTED_KEY,),
+                most=MANY_MAX, space=Space.FREES,
+            ),
+            Op.CLEAR: CLEAR,
+        },
+        {
+            QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY),
+            QueryOp.SIZE: SIZE,
+            QueryOp.PAGE: PAGE_BY_KEY,
+        },
+        partitioned=True,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command = _COMMANDS.get(op)
+        if command is None:
+            return _BAD_OP
+        return BAD_ARGS if body else command(ctx, args)
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """RETAIN may leave a rest."""
+        return Code.TOO_LARGE if op == Op.RETAIN and len(result) > U32.size else Code.OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        if body:
+            return BAD_ARGS
+        meta = meta_of(view)
+        if op == QueryOp.CONTAINS:
+            if len(args) != 1 or not is_key(args[0]):
+                return BAD_KEY
+            return CONDITION if view.view(ENTRIES).get(meta[:8] + args[0]) is None else OK
+        if op == QueryOp.SIZE:
+            return BAD_ARGS if args else (Code.OK, meta[8:16])
+        if op != QueryOp.PAGE:
+            return _BAD_OP
+        if not asks_page(args):
+            return BAD_ARGS
+        after, rows_max, values = args
+        if after != b"" and not is_key(after):
+            return BAD_KEY
+        found = entries.behind(view, meta[:8], after, values=values)
+        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Expires an element, or removes a slice of cleared ones."""
+        entries.timer(ctx, payload)
+
+
+def _listed(element: bytes, row: bytes) -> tuple[None, int]:
+    return None, int(entries.HEADER.unpack_from(row)[0])

@@ -1,0 +1,57 @@
+"""The replicated half of sorted maps: that of maps, and what ``sorted_entries`` adds."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import sorted_entries
+from quorate.primitives.replicated.arguments import BAD_ARGS
+from quorate.primitives.replicated.entries import take_back
+from quorate.primitives.replicated.machine import OK, Context, Result, View
+from quorate.primitives.replicated.sorted_entries import (
+    APPEND_ENTRY,
+    DIGITS,
+    NUMBER,
+    POP,
+    RANGE,
+    Op,
+    QueryOp,
+    is_prefix,
+)
+from quorate.primitives.types.map.machine import MapMachine
+from quorate.primitives.types.map.machine import Op as MapOp
+from quorate.primitives.wire.operations import Operations
+
+
+class SortedMapMachine(MapMachine):
+    """The replicated half of :class:`SortedMap`."""
+
+    TYPE = 24
+    NAME = "sorted_map"
+    OPERATIONS = Operations(
+        {**MapMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ENTRY, Op.NUMBER: NUMBER},
+        {**MapMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
+        partitioned=True, level=LEVEL_OF_MORE_TYPES,
+        once=(MapOp.LOCK, MapOp.UNLOCK),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes a command of maps, or one of ``sorted_entries.Op``."""
+        done = sorted_entries.apply(ctx, op, args, body, has_values=True)
+        return super().apply(ctx, op, args, body) if done is None else done
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers a query of maps, or one of ``sorted_entries.QueryOp``."""
+        if body:
+            return BAD_ARGS
+        found = sorted_entries.query(view, op, args)
+        return super().query(view, op, args, body) if found is None else found
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes an entry that APPEND bound to the session; otherwise as in maps."""
+        # Results of other commands begin with a revision or token, which is never that large.
+        if granted and is_prefix(granted[:-DIGITS]):
+            take_back(ctx, granted, waiter)
+            return OK
+        return super().withdraw(ctx, waiter, granted)

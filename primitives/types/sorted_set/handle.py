@@ -1,0 +1,167 @@
+"""Sorted sets, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel
+from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, append, find_end, pop_end
+from quorate.primitives.public import publish
+from quorate.primitives.types.set.handle import Set
+from quorate.primitives.types.sorted_set.machine import SortedSetMachine
+from quorate.primitives.wire.codec import Key, decode_key, read_key
+from quorate.primitives.wire.durations import to_ttl_ms
+
+
+def _element(key: bytes, row: bytes) -> Key:
+    element: Key = read_key(key)
+    return element
+
+
+class SortedSet(Set):
+    """A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
+    point). It has all that :class:`Set` has, and finds neighbours, ranges and both ends.
+
+    Like a sorted map, it has one partition by default, so that each call sees and changes all elements at one
+    moment. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
+    groups; see :class:`~quorate.SortedMap`.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            ports = client.sorted_set("documented ports")
+            await ports.clear()
+            await ports.add_all([7402, 7400, 7401])
+            assert await ports.first() == 7400
+            assert await ports.higher(7400) == 7401
+            assert [port async for port in ports.range(reverse=True, limit=2)] == [7402, 7401]
+            assert await ports.pop_last() == 7402
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = SortedSetMachine.TYPE
+    NAME = SortedSetMachine.NAME
+    PARTITIONS = 0
+
+    __slots__ = ()
+
+    async def first(self, *, read: ReadLevel | None = None) -> Key | None:
+        """Returns the first element, or None if the set is empty."""
+        return await self._end(Bounds(), False, read)
+
+    async def last(self, *, read: ReadLevel | None = None) -> Key | None:
+        """Returns the last element, or None if the set is empty."""
+        return await self._end(Bounds(), True, read)
+
+    async def floor(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
+        """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
+        return await self._end(Bounds.beside(element, below=True, itself=True), True, read)
+
+    async def ceiling(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
+        """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
+        return await self._end(Bounds.beside(element, below=False, itself=True), False, read)
+
+    async def lower(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
+        """Returns the last element before ``element``, or None."""
+        return await self._end(Bounds.beside(element, below=True, itself=False), True, read)
+
+    async def higher(self, element: Key, *, read: ReadLevel | None = None) -> Key | None:
+        """Returns the first element after ``element``, or None."""
+        return await self._end(Bounds.beside(element, below=False, itself=False), False, read)
+
+    async def _end(self, bounds: Bounds, last: bool, read: ReadLevel | None) -> Key | None:
+        level = read or self._read
+        row = await find_end(self._port, self._ref, bounds, last=last, values=False, read=level)
+        return None if row is None else _element(*row)
+
+    async def pop_first(self) -> Key | None:
+        """Removes the first element and returns it, or None if the set is empty. A call that is cancelled, or
+        fails without an outcome, may have removed the element. With several partitions, an earlier element
+        may be added meanwhile."""
+        row = await pop_end(self._port, self._ref, last=False)
+        return None if row is None else _element(*row)
+
+    async def pop_last(self) -> Key | None:
+        """Removes the last element and returns it; see :meth:`pop_first`."""
+        row = await pop_end(self._port, self._ref, last=True)
+        return None if row is None else _element(*row)
+
+    async def append(self, prefix: str | bytes, *, ttl: float | None = None) -> Key:
+        """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
+        never used again; see :meth:`SortedMap.append`."""
+        key = await append(self._port, self._ref, prefix, [to_ttl_ms(ttl)])
+        return decode_key(key)
+
+    def range(
+        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None,
+    ) -> AsyncIterator[Key]:
+        """Iterates over the elements from ``start`` to before ``end``, in order, with ``async for``. None is
+        no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
+
+        Elements are read in pages of up to 1,000, each at one moment; :meth:`pages` shows them with their
+        positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
+        meanwhile."""
+        return Items(self._range(Bounds.between(start, end), limit, reverse, read))
+
+    def prefix(
+        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None,
+    ) -> AsyncIterator[Key]:
+        """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
+        return Items(self._range(Bounds.with_prefix(prefix), limit, reverse, read))
+
+    def pages(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+    ) -> AsyncIterator[Page[Key]]:
+        """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
+        ``position`` at which it shows the set: all changes of every partition up to there, and no later one.
+        An empty range has one page."""
+        return self._range(Bounds.chosen(start, end, prefix), limit, reverse, read)
+
+    def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
+        """Iterates over all elements in order; see :meth:`range`."""
+        return self.range(read=read)
+
+    async def count(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        read: ReadLevel | None = None,
+    ) -> int:
+        """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
+        :meth:`range`; :meth:`size` counts all elements without that."""
+        pages = self.pages(start, end, prefix=prefix, read=read)
+        return sum([len(page.items) async for page in pages])
+
+    async def remove_range(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None
+    ) -> int:
+        """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
+        removed. Raises ValueError without an argument: see :meth:`clear`.
+
+        Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element that
+        is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
+        removed."""
+        not_in_transactions(self._port, "it lists and then removes: use discard_all()")
+        bounds = Bounds.to_remove(start, end, prefix)
+        removed = 0
+        async for page in self._range(bounds, None, False, LINEARIZABLE):
+            removed += await self.discard_all(page.items)
+        return removed
+
+    def _range(
+        self, bounds: Bounds, limit: int | None, reverse: bool, read: ReadLevel | None
+    ) -> Ranges[Key]:
+        return Ranges(
+            self._port, self._ref, _element, bounds, values=False, limit=limit, reverse=reverse,
+            read=read or self._read,
+        )
+
+
+publish(SortedSet)

@@ -1,0 +1,38 @@
+"""The replicated half of sorted sets: that of sets, and what ``sorted_entries`` adds."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import sorted_entries
+from quorate.primitives.replicated.arguments import BAD_ARGS
+from quorate.primitives.replicated.machine import Context, Result, View
+from quorate.primitives.replicated.sorted_entries import APPEND_ELEMENT, NUMBER, POP, RANGE, Op, QueryOp
+from quorate.primitives.types.set.machine import SetMachine
+from quorate.primitives.wire.operations import Operations
+
+
+class SortedSetMachine(SetMachine):
+    """The replicated half of :class:`SortedSet`."""
+
+    TYPE = 25
+    NAME = "sorted_set"
+    OPERATIONS = Operations(
+        {**SetMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ELEMENT, Op.NUMBER: NUMBER},
+        {**SetMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
+        partitioned=True, level=LEVEL_OF_MORE_TYPES,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes a command of sets, or one of ``sorted_entries.Op``."""
+        done = sorted_entries.apply(ctx, op, args, body, has_values=False)
+        return super().apply(ctx, op, args, body) if done is None else done
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers a query of sets, or one of ``sorted_entries.QueryOp``."""
+        if body:
+            return BAD_ARGS
+        found = sorted_entries.query(view, op, args)
+        return super().query(view, op, args, body) if found is None else found

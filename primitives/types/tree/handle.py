@@ -1,0 +1,267 @@
+"""Trees, as users call them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, QuorateError, Retry
+from quorate.primitives.handles.gathering import not_in_transactions
+from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
+from quorate.primitives.handles.holding import BoundEntries
+from quorate.primitives.handles.many import Walk
+from quorate.primitives.handles.ranges import Bounds, Items, Ranges
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.types.map.handle import Entry, entry_of_row, value_of_row
+from quorate.primitives.types.tree.machine import (
+    DEPTH_MAX,
+    HAS_CHILDREN,
+    PARENT_ENDS,
+    TOP,
+    Flag,
+    Op,
+    QueryOp,
+    TreeMachine,
+    behind,
+)
+from quorate.primitives.wire.codec import Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64, Answer
+from quorate.primitives.wire.unreadable import Unreadable
+
+
+class NoParent(QuorateError):
+    """A node cannot be created, because the node above it does not exist or ends with a session."""
+
+    retry = Retry.SAFE
+
+
+class HasChildren(QuorateError):
+    """A node cannot be removed alone, because it has children."""
+
+    retry = Retry.SAFE
+
+
+def _encoded(path: str) -> bytes:
+    """The key of a path; ``/`` is the top."""
+    if type(path) is not str:
+        raise TypeError(f"a path is a str, not {type(path).__name__}")
+    names = path[1:].split("/") if path != "/" else []
+    if path[:1] != "/" or not all(names) or "\0" in path or "." in names or ".." in names:
+        raise ValueError(f"{path!r} is no path: expected names with / before each, as in '/config/db'")
+    if len(names) > DEPTH_MAX:
+        raise ValueError(f"a path of {len(names)} names; expected {DEPTH_MAX} at most")
+    return encode_key("".join([f"{name}\0" for name in names]))
+
+
+def _node(path: str) -> bytes:
+    data = _encoded(path)
+    if data == TOP:
+        raise ValueError("the top of a tree has no value and always exists: name a node, as in '/config'")
+    return data
+
+
+def _decoded(key: bytes) -> Any:
+    names = read_key(key)
+    return names if isinstance(names, Unreadable) else "/" + names[:-1].replace("\0", "/")
+
+
+class Tree(WatchedHandle):
+    """Nodes by path, such as ``/config/db``, each with a value and any number of children.
+
+    A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text without
+    slashes and zero bytes, but not ``.`` and ``..``. The top, ``/``, always exists and has no value. Values
+    are those of a map.
+
+    A node made with ``session=True`` lives as long as this client's session, like such an entry of a map, and
+    has no children. With ``sequential=True`` the cluster adds a new number to the name. Programs written for
+    ZooKeeper build locks and elections from both; Quorate has types of their own for these.
+
+    The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
+    depth.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            tree = client.tree("documented tree")
+            await tree.clear()
+            await tree.create("/config/db/port", 5432, recursive=True)
+            assert await tree.get("/config/db/port") == 5432
+            assert [name async for name in tree.children("/config")] == ["db"]
+            worker = await tree.create("/config/worker-", sequential=True, session=True)
+            assert worker.startswith("/config/worker-0")  # and a number
+            assert await tree.remove("/config", recursive=True)
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = TreeMachine.TYPE
+    NAME = TreeMachine.NAME
+    EVENTS = EventShape(
+        value=read_value, key=_decoded, page=QueryOp.PAGE,
+        row=lambda key, row: (value_of_row(row), HEADER.unpack_from(row)[0]),
+    )
+
+    __slots__ = ("_bound",)
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+    ) -> None:
+        super().__init__(port, namespace, name, partitions=0, read=read)
+        self._bound: Final = BoundEntries()
+
+    async def create(
+        self, path: str, value: Value = None, *, recursive: bool = False, session: bool = False,
+        sequential: bool = False,
+    ) -> str | None:
+        """Creates a node and returns its path, or None if it exists.
+
+        - ``recursive`` also creates the nodes above it that are missing, with the value None. Otherwise
+          NoParent is raised if the node above does not exist.
+        - ``session``: the node ends with this client's session. The call raises SessionLost if the lease is
+          lost meanwhile. If it is cancelled, the node is removed again.
+        - ``sequential`` adds a number of 16 digits to the path, so that the node is always new. Numbers only
+          grow in a tree, and are never used again; some may be left out."""
+        flags = Flag.RECURSIVE * recursive | Flag.SESSION * session | Flag.SEQUENTIAL * sequential
+        answer = await self._create(path, value, flags)
+        if answer is None:
+            return None
+        if session:
+            self._bound.keep(answer.result, self._port.lease(self._ref))
+        made: str = _decoded(answer.result)
+        return made
+
+    async def _create(self, path: str, value: Value, flags: int) -> Answer | None:
+        """Returns None if the node exists. Raises NoParent."""
+        answer = await self._port.command(
+            self._ref, Op.CREATE, [_node(path), flags], encode_value(value),
+            deferred=flags & Flag.SESSION != 0,
+        )
+        if answer.code == Code.OK:
+            return answer
+        if answer.result:
+            above = path.rpartition("/")[0]
+            if answer.result == PARENT_ENDS:
+                raise NoParent(f"a node above {path!r} ends with a session, and has no children")
+            raise NoParent(f"{above!r} does not exist: create it first, or use recursive=True")
+        return None
+
+    async def put(self, path: str, value: Value, *, recursive: bool = False) -> int:
+        """Sets the value of a node, or creates the node with it, and returns the value's revision.
+        ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
+
+        The node changes at one moment. A new node takes a second request: the first one finds that there is
+        nothing to set. If other clients remove and create the node in between, the call begins anew."""
+        not_in_transactions(self._port, "it tries two commands: use create() or set()")
+        while True:
+            revision = await self.set(path, value)
+            if revision is not None:
+                return revision
+            created = await self._create(path, value, Flag.RECURSIVE * recursive)
+            if created is not None:
+                return created.revision
+
+    async def get(self, path: str, default: Any = None, *, read: ReadLevel | None = None) -> Value:
+        """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
+        are no value."""
+        entry = await self.entry(path, read=read)
+        if entry is None:
+            return default
+        if isinstance(entry.value, Unreadable):
+            what = f"the value of {path!r} in the tree {self.name!r}"
+            raise entry.value.named(what, "set another value, or remove the node")
+        return entry.value
+
+    async def entry(self, path: str, *, read: ReadLevel | None = None) -> Entry | None:
+        """Returns the value of a node with its revisions, or None if there is no such node."""
+        answer = await self._port.query(self._ref, QueryOp.GET, [_node(path)], read=read or self._read)
+        return None if answer is None or answer.code != Code.OK else entry_of_row(answer.result)
+
+    async def contains(self, path: str, *, read: ReadLevel | None = None) -> bool:
+        """Returns whether the node exists."""
+        return await self.entry(path, read=read) is not None
+
+    async def set(self, path: str, value: Value, *, revision: int | None = None) -> int | None:
+        """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
+        value still has it. Returns None if nothing was changed. The node's session stays."""
+        flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
+        args = [_node(path), flags, expected]
+        answer = await self._port.command(self._ref, Op.SET, args, encode_value(value))
+        return answer.revision if answer.code == Code.OK else None
+
+    async def remove(self, path: str, *, recursive: bool = False, revision: int | None = None) -> bool:
+        """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
+
+        ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
+        150 nodes disappear at one moment; more of them in parts, from the end, so that no node is ever
+        without its parent. If the call fails or is cancelled then, some may have been removed."""
+        data = _node(path)
+        flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
+        args = [data, flags | Flag.RECURSIVE * recursive, expected]
+        answer = await self._port.command(self._ref, Op.REMOVE, args)
+        if answer.code != Code.OK:
+            if answer.result == HAS_CHILDREN:
+                raise HasChildren(f"{path!r} has children: remove them first, or use recursive=True")
+            return False
+        while answer.code == Code.OK and answer.result:
+            answer = await self._port.command(self._ref, Op.REMOVE, args)
+        if answer.code != Code.OK:  # Another client removed the rest, or set the node's value.
+            return False
+        for key in [key for key in self._bound if key.startswith(data)]:
+            self._bound.drop(key)
+        return True
+
+    def children(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[str]:
+        """Iterates over the names of the nodes right below ``path``, in order, with ``async for``. Each page
+        of up to 1,000 is read at one moment. There are none if the node does not exist."""
+        return Walk(
+            self._port, self._ref, QueryOp.CHILDREN, lambda key, _: _decoded(key).rpartition("/")[2],
+            values=False, read=read or self._read, given=(_encoded(path),),
+        )
+
+    def nodes(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, Value]]:
+        """Iterates over the paths and values of a node and all nodes below it: each node before its children,
+        and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment."""
+        data = _encoded(path)
+        bounds = Bounds(data, behind(data)) if data != TOP else Bounds()
+        return Items(Ranges(
+            self._port, self._ref, lambda key, row: (_decoded(key), value_of_row(row)), bounds, values=True,
+            limit=None, reverse=False, read=read or self._read,
+        ))
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of nodes."""
+        answer = await self._port.query(self._ref, QueryOp.SIZE, [], read=read or self._read)
+        return 0 if answer is None else int(U64.unpack(answer.result)[0])
+
+    async def clear(self) -> None:
+        """Removes all nodes at once."""
+        await self._port.command(self._ref, Op.CLEAR, [])
+
+    def watch(
+        self, path: str = "/", *, position: Position | None = None, initial: bool = False,
+        previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches a node and all nodes below it; see :class:`~quorate.Watch`. The path is
+        the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
+
+        ``initial`` first lists the existing nodes as ``listed`` events. The other options are those of a
+        map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`."""
+        return self._watch(
+            prefix=_encoded(path), position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes,
+        )
+
+
+publish(HasChildren, NoParent, Tree)

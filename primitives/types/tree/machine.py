@@ -1,0 +1,363 @@
+"""The replicated half of trees: nodes by path, as entries in order (see ``entries``).
+
+The key of a node is an encoded text: the names on its path, with a zero byte behind each. So a subtree is a
+range of keys that begins with its root, and any node is found at once, however deep it is.
+
+Every node has a parent, up to the top, which is no entry. Nodes that end with a session have no children.
+Large subtrees are removed from their end: the tree is whole after each part.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
+from quorate.primitives.replicated import entries
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    BAD_KEY,
+    BAD_VALUE,
+    CONDITION,
+    TOO_LARGE,
+    asks_page,
+    bad_op,
+    is_key,
+    within,
+)
+from quorate.primitives.replicated.entries import ENTRIES, claim, find, meta_of, place, shown, write
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.replicated.sorted_entries import DIGITS, OVERFLOW, RANGE, choose, numbered
+from quorate.primitives.replicated.sorted_entries import QueryOp as RangeOp
+from quorate.primitives.replicated.sorted_entries import query as query_range
+from quorate.primitives.wire.limits import (
+    ENCODED_KEY_BYTES_MAX,
+    INT_MAX,
+    PAGE_BYTES_MAX,
+    PAGE_ROWS_MAX,
+    VALUE_BYTES_MAX,
+)
+from quorate.primitives.wire.operations import (
+    AFTER_KEY,
+    CLEAR,
+    PAGE_BY_KEY,
+    SIZE,
+    Argument,
+    Body,
+    Boolean,
+    Flags,
+    Key,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+from quorate.primitives.wire.records import U64
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    CREATE: Final = 1
+    """``[path, flags]``, body: the value; answers the path. CONDITION: it exists; with an answer,
+    ``NO_PARENT`` or ``PARENT_ENDS``."""
+    SET: Final = 2
+    """``[path, flags, revision]``, body: the value. CONDITION: no such node, or another revision."""
+    REMOVE: Final = 3
+    """``[path, flags, revision]``. CONDITION: no such node, or another revision; with ``HAS_CHILDREN``, it
+    has children. ``RECURSIVE`` removes up to 150 nodes, children first, and answers a byte if there are
+    more."""
+    CLEAR: Final = 4
+    """``[]``."""
+
+
+class Flag:
+    """Flags, added up."""
+
+    RECURSIVE: Final = 1
+    """CREATE also creates missing parents, with the value None; REMOVE also removes the nodes below."""
+    IF_REVISION: Final = 2
+    """SET and REMOVE: only if the node's value has the given revision."""
+    SEQUENTIAL: Final = 4
+    """CREATE adds a new number of 16 digits to the last name."""
+    SESSION: Final = 16
+    """CREATE: the node ends with the session."""
+
+
+NO_PARENT: Final = b"\x01"
+"""A refusal of CREATE."""
+PARENT_ENDS: Final = b"\x02"
+"""A refusal of CREATE: the parent ends with a session, so it has no children."""
+HAS_CHILDREN: Final = b"\x03"
+"""A refusal of REMOVE."""
+
+
+class QueryOp:
+    """Queries, besides ``sorted_entries.QueryOp.RANGE``."""
+
+    GET: Final = 1
+    """``[path]``; an entry, or CONDITION."""
+    SIZE: Final = 2
+    """``[]``; the number of nodes, 8 bytes."""
+    PAGE: Final = 3
+    """``[after, rows, values]``; a page of all nodes, parents first; see ``pages``."""
+    CHILDREN: Final = 4
+    """``[path, after, rows, values]``; a page of the nodes right below ``path``, behind the child ``after``
+    (empty: all)."""
+
+
+DEPTH_MAX: Final = 100
+"""Names on a path."""
+REMOVED_MAX: Final = 150
+"""Nodes that a command removes: each touches up to six rows."""
+_VOID_MAX: Final = 1000
+"""Nodes of ended sessions that a command passes."""
+TOP: Final = b"\x03"
+"""The path of the tree itself."""
+END: Final = b"\x00"
+"""Follows each name of a path."""
+_NONE: Final = b"\xf6"
+"""The encoded value None."""
+_SKIP_AFTER: Final = 8
+"""After this many nodes below a child, a listing of children searches for the next child."""
+_BAD_OP: Final = bad_op("tree")
+
+
+class NodePath(Key):
+    """The encoded path of a node, or also of the top."""
+
+    __slots__ = ("or_top",)
+
+    def __init__(self, *, or_top: bool = False) -> None:
+        Argument.__init__(self, "path", "03, then each name in UTF-8 and a zero byte")
+        self.or_top: Final = or_top
+
+    def size(self, item: Any) -> int:
+        return super().size(item) if is_path(item) or (self.or_top and item == TOP) else 0
+
+
+PATH: Final = NodePath()
+_REVISION: Final = Number("revision", only_with=Flag.IF_REVISION)
+
+
+def is_path(path: Any) -> bool:
+    """Returns whether ``path`` can be that of a node: the top is none."""
+    if not is_key(path) or path[:1] != TOP or path[-1:] != END or path[1:2] == END:
+        return False
+    return END + END not in path and path.count(END) <= DEPTH_MAX
+
+
+def parent_of(path: bytes) -> bytes:
+    """Returns the path above ``path``."""
+    return path[: path.rfind(END, 0, -1) + 1] or TOP
+
+
+def behind(path: bytes) -> bytes:
+    """Returns the end of the subtree at ``path``: the first key that can follow it."""
+    return path[:-1] + b"\x01"
+
+
+def _create(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 2 or not within(args[1], 0, 23):
+        return BAD_ARGS
+    path, flags = args
+    if not is_path(path):
+        return BAD_KEY
+    if not body:
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    parent = parent_of(path)
+    missing: list[bytes] = []
+    while parent != TOP:
+        row, _ = claim(ctx, meta_of(ctx), place(meta_of(ctx), parent))
+        if row is not None:
+            if entries.is_bound(row):
+                return Code.CONDITION, PARENT_ENDS
+            break
+        if not flags & Flag.RECURSIVE:
+            return Code.CONDITION, NO_PARENT
+        missing.append(parent)
+        parent = parent_of(parent)
+    if flags & Flag.SEQUENTIAL:
+        if len(path) + DIGITS > ENCODED_KEY_BYTES_MAX:
+            return TOO_LARGE
+        number = choose(ctx, path[:-1], END)
+        if not number:
+            return OVERFLOW
+        path = numbered(path[:-1], number) + END
+    row, _ = claim(ctx, meta_of(ctx), place(meta_of(ctx), path))
+    if row is not None:
+        return CONDITION
+    for above in reversed(missing):
+        meta = meta_of(ctx)
+        write(ctx, place(meta, above), meta, None, _NONE, 0)
+    meta = meta_of(ctx)
+    write(ctx, place(meta, path), meta, None, body, 0, bound=flags & Flag.SESSION != 0)
+    return Code.OK, path
+
+
+def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) != 3 or args[1] not in (0, Flag.IF_REVISION) or not within(args[2], 0, INT_MAX):
+        return BAD_ARGS
+    path, flags, revision = args
+    if not is_path(path):
+        return BAD_KEY
+    if not body:
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    at = place(meta_of(ctx), path)
+    row, _ = claim(ctx, meta_of(ctx), at)
+    if row is None or (flags and not entries.has_revision(row, revision)):
+        return CONDITION
+    entries.rewrite(ctx, at, row, body)
+    return OK
+
+
+def _remove(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 3 or not within(args[1], 0, 3) or not within(args[2], 0, INT_MAX):
+        return BAD_ARGS
+    path, flags, revision = args
+    if not is_path(path):
+        return BAD_KEY
+    row, meta = claim(ctx, meta_of(ctx), place(meta_of(ctx), path))
+    if row is None or (flags & Flag.IF_REVISION and not entries.has_revision(row, revision)):
+        return CONDITION
+    if not flags & Flag.RECURSIVE:
+        below = ctx.table(ENTRIES).scan(place(meta, path + END), place(meta, behind(path)))
+        for passed, (_, found) in enumerate(below, 1):
+            # Nodes of ended sessions are no children, but a command can pass only so many.
+            if passed == _VOID_MAX or not entries.is_void(ctx, found):
+                return Code.CONDITION, HAS_CHILDREN
+        entries.delete(ctx, place(meta, path), meta, row)
+        return OK
+    subtree = ctx.table(ENTRIES).scan(place(meta, path), place(meta, behind(path)), reverse=True)
+    for at, found in list(islice(subtree, REMOVED_MAX)):
+        entries.delete(ctx, at, meta_of(ctx), found)
+    return OK if find(ctx, place(meta, path)) is None else (Code.OK, b"\x01")
+
+
+def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    entries.clear(ctx)
+    return OK
+
+
+def _children(view: View, path: bytes, after: bytes, *, values: bool) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the nodes right below ``path`` that follow the child ``after`` (empty: all)."""
+    meta, table, size = meta_of(view), view.view(ENTRIES), len(path)
+    start = behind(after) if after else path + END
+    end = behind(path) if path != TOP else b"\x04"
+    while start:
+        below, at_start, start = 0, place(meta, start), b""
+        for at, row in table.scan(at_start, place(meta, end)):
+            key = at[8:]
+            name_end = key.find(END, size) + 1
+            if name_end < len(key):
+                below += 1
+                if below == _SKIP_AFTER:
+                    start = behind(key[:name_end])
+                    break
+            elif not entries.is_void(view, row):
+                below = 0
+                yield key, shown(view, row) if values else b""
+
+
+class TreeMachine(Machine):
+    """The replicated half of :class:`Tree`."""
+
+    TYPE = 36
+    NAME = "tree"
+    OPERATIONS = Operations(
+        {
+            Op.CREATE: Operation(
+                "CREATE", PATH, Flags(Flag.RECURSIVE, Flag.SEQUENTIAL, Flag.SESSION), body=Body.VALUE,
+                space=Space.TAKES,
+            ),
+            Op.SET: Operation(
+                "SET", PATH, Flags(Flag.IF_REVISION), _REVISION, body=Body.VALUE, space=Space.TAKES
+            ),
+            Op.REMOVE: Operation(
+                "REMOVE", PATH, Flags(Flag.RECURSIVE, Flag.IF_REVISION), _REVISION, space=Space.FREES
+            ),
+            Op.CLEAR: CLEAR,
+        },
+        {
+            QueryOp.GET: Operation("GET", PATH),
+            QueryOp.SIZE: SIZE,
+            QueryOp.PAGE: PAGE_BY_KEY,
+            QueryOp.CHILDREN: Operation(
+                "CHILDREN", NodePath(or_top=True), AFTER_KEY, Number("rows", 1, PAGE_ROWS_MAX),
+                Boolean("with contents"),
+            ),
+            RangeOp.RANGE: RANGE,
+        },
+        level=LEVEL_OF_MORE_TYPES,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command = _COMMANDS.get(op)
+        return _BAD_OP if command is None else command(ctx, args, body)
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """REMOVE may leave a rest."""
+        return Code.TOO_LARGE if op == Op.REMOVE and result else Code.OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`, or a range of nodes, parents first."""
+        if body:
+            return BAD_ARGS
+        ranged = query_range(view, op, args)
+        if ranged is not None:
+            return ranged
+        meta = meta_of(view)
+        if op == QueryOp.GET:
+            if len(args) != 1 or not is_path(args[0]):
+                return BAD_KEY
+            row = find(view, place(meta, args[0]))
+            return CONDITION if row is None else (Code.OK, shown(view, row))
+        if op == QueryOp.SIZE:
+            return BAD_ARGS if args else (Code.OK, U64.pack(entries.size(view, meta)))
+        if op != QueryOp.PAGE and op != QueryOp.CHILDREN:
+            return _BAD_OP
+        path = args[0] if op == QueryOp.CHILDREN and args else TOP
+        page = args[1:] if op == QueryOp.CHILDREN else args
+        if not asks_page(page):
+            return BAD_ARGS
+        after, rows_max, values = page
+        if (path != TOP and not is_path(path)) or (after != b"" and not is_key(after)):
+            return BAD_KEY
+        if op == QueryOp.PAGE:
+            found = entries.behind(view, meta[:8], after, values=values)
+        else:
+            found = _children(view, path, after, values=values)
+        return Code.OK, encode_page(found, rows_max, PAGE_BYTES_MAX)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Removes a slice of cleared nodes."""
+        entries.timer(ctx, payload)
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Removes a slice of the session's nodes."""
+        return entries.session_ended(ctx, session)
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a node that CREATE bound to the session."""
+        if granted:
+            entries.take_back(ctx, granted, waiter)
+        return OK
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.CREATE: _create,
+    Op.SET: _set,
+    Op.REMOVE: _remove,
+    Op.CLEAR: _clear,
+}

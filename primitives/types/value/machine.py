@@ -1,0 +1,174 @@
+"""The replicated half of values. A partition is like a map's, with one entry under the empty key."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.primitives.errors import Code
+from quorate.primitives.replicated import entries
+from quorate.primitives.replicated.arguments import BAD_ARGS, BAD_VALUE, CONDITION, TOO_LARGE, bad_op, within
+from quorate.primitives.replicated.entries import ENTRIES, meta_of, shown, value_of, write
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX, TTL_MS_MAX, VALUE_BYTES_MAX
+from quorate.primitives.wire.operations import (
+    PAGE_BY_KEY,
+    TTL,
+    Body,
+    Boolean,
+    Flags,
+    Length,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import encode_page
+
+
+class Op:
+    """Commands. Never renumber: they are in logs."""
+
+    SET: Final = 1
+    """``[]`` or ``[ttl_ms, flags, revision]``, body: the value. See :class:`Flag`."""
+    COMPARE_AND_SET: Final = 2
+    """``[ttl_ms, length, or_unset]``, body: the old value, of that length, and the new one. CONDITION if the
+    value is another. With ``or_unset``, an unset value will do, too."""
+    UNSET: Final = 3
+    """``[flags, revision]``; CONDITION if there was no value, or it has another revision."""
+
+
+class Flag:
+    """Flags of SET and UNSET, added up."""
+
+    IF_REVISION: Final = 1
+    """Only if the value has the given revision; 0: only if it is unset."""
+    PREVIOUS: Final = 2
+    """Answers the entry before the change, or nothing if there was none."""
+
+
+class QueryOp:
+    """Queries."""
+
+    GET: Final = 1
+    """``[]``; ``entries.HEADER`` and the value, or CONDITION if it is unset."""
+    PAGE: Final = 2
+    """``[after, rows, values]``: a page with that entry under the empty key, or with nothing."""
+
+
+_BAD_OP: Final = bad_op("value")
+
+
+def _refused(row: bytes | None, flags: int, expected: int) -> bool:
+    """Returns whether the flags set a condition that the row does not meet."""
+    if not flags & Flag.IF_REVISION:
+        return False
+    return expected != 0 if row is None else not entries.has_revision(row, expected)
+
+
+def _set(ctx: Context, args: list[Any], body: bytes) -> Result:
+    ttl_ms, flags, expected = args or (0, 0, 0)
+    if not (within(ttl_ms, 0, TTL_MS_MAX) and within(flags, 0, 3) and within(expected, 0, INT_MAX)):
+        return BAD_ARGS
+    if not body:
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    meta = meta_of(ctx)
+    at = meta[:8]
+    row = ctx.table(ENTRIES).get(at)
+    before = b"" if row is None or not flags & Flag.PREVIOUS else shown(ctx, row)
+    if _refused(row, flags, expected):
+        return Code.CONDITION, before
+    write(ctx, at, meta, row, body, ttl_ms)
+    return Code.OK, before
+
+
+def _compare_and_set(ctx: Context, args: list[Any], body: bytes) -> Result:
+    ttl_ms, length, or_unset = args
+    if not within(ttl_ms, 0, TTL_MS_MAX) or type(or_unset) is not bool:
+        return BAD_ARGS
+    if not within(length, 1, len(body) - 1):
+        return BAD_VALUE
+    if len(body) > VALUE_BYTES_MAX:
+        return TOO_LARGE
+    meta = meta_of(ctx)
+    at = meta[:8]
+    row = ctx.table(ENTRIES).get(at)
+    if not or_unset if row is None else value_of(ctx, row) != body[:length]:
+        return CONDITION
+    write(ctx, at, meta, row, body[length:], ttl_ms)
+    return OK
+
+
+def _unset(ctx: Context, args: list[Any], body: bytes) -> Result:
+    flags, expected = args
+    if body or not within(flags, 0, 3) or not within(expected, 0, INT_MAX):
+        return BAD_ARGS
+    meta = meta_of(ctx)
+    at = meta[:8]
+    row = ctx.table(ENTRIES).get(at)
+    if row is None:
+        return CONDITION
+    before = shown(ctx, row) if flags & Flag.PREVIOUS else b""
+    if _refused(row, flags, expected):
+        return Code.CONDITION, before
+    entries.delete(ctx, at, meta, row)
+    return Code.OK, before
+
+
+_COMMANDS: Final[dict[int, tuple[Callable[[Context, list[Any], bytes], Result], tuple[int, ...]]]] = {
+    Op.SET: (_set, (0, 3)),
+    Op.COMPARE_AND_SET: (_compare_and_set, (3,)),
+    Op.UNSET: (_unset, (2,)),
+}
+"""By command: its function, and how many arguments it may have."""
+
+
+class ValueMachine(Machine):
+    """The replicated half of :class:`Value`."""
+
+    TYPE = 19
+    NAME = "value"
+    OPERATIONS = Operations(
+        {
+            Op.SET: Operation(
+                "SET", TTL, Flags(Flag.IF_REVISION, Flag.PREVIOUS),
+                Number("revision", only_with=Flag.IF_REVISION), optional=3, body=Body.VALUE,
+                space=Space.TAKES, replaces=QueryOp.GET,
+            ),
+            Op.COMPARE_AND_SET: Operation(
+                "COMPARE_AND_SET", TTL, Length(), Boolean("or if unset"), body=Body.OLD_AND_NEW,
+                space=Space.TAKES,
+            ),
+            Op.UNSET: Operation(
+                "UNSET", Flags(Flag.IF_REVISION, Flag.PREVIOUS),
+                Number("revision", only_with=Flag.IF_REVISION), space=Space.FREES,
+            ),
+        },
+        {QueryOp.GET: Operation("GET"), QueryOp.PAGE: PAGE_BY_KEY},
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        command, arity = _COMMANDS.get(op, (None, ()))
+        if command is None:
+            return _BAD_OP
+        return command(ctx, args, body) if len(args) in arity else BAD_ARGS
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers GET or PAGE."""
+        if op != QueryOp.GET and op != QueryOp.PAGE:
+            return _BAD_OP
+        if body or len(args) != (3 if op == QueryOp.PAGE else 0):
+            return BAD_ARGS
+        row = view.view(ENTRIES).get(meta_of(view)[:8])
+        if op == QueryOp.PAGE:
+            found = [] if row is None else [(b"", shown(view, row))]
+            return Code.OK, encode_page(found, 1, PAGE_BYTES_MAX)
+        return CONDITION if row is None else (Code.OK, shown(view, row))
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Expires the value."""
+        entries.timer(ctx, payload)

@@ -1,0 +1,628 @@
+"""Work queues, as users call them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+import anyio
+
+from quorate.primitives.errors import Code, SessionLost
+from quorate.primitives.handles.gathering import check_whole
+from quorate.primitives.handles.handle import (
+    LINEARIZABLE,
+    ClientPort,
+    Lease,
+    LeaseState,
+    ReadLevel,
+    check_int64,
+)
+from quorate.primitives.handles.holding import Held, Interrupted
+from quorate.primitives.handles.items import Items
+from quorate.primitives.handles.many import Walk, fitting, several
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
+from quorate.primitives.handles.watching import Watch, WatchedHandle
+from quorate.primitives.public import publish
+from quorate.primitives.types.work_queue.machine import (
+    CLEARING,
+    INFO,
+    MANY_MAX,
+    STATS,
+    SUBMIT_MAX,
+    Op,
+    QueryOp,
+    WorkQueueMachine,
+)
+from quorate.primitives.types.work_queue.machine_pace import LIMITS, RATE_MAX
+from quorate.primitives.types.work_queue.machine_tasks import DIED, RETURNED, SEVERAL, TASK, TaskState, rank
+from quorate.primitives.wire.codec import Value, encode_value, read_value
+from quorate.primitives.wire.durations import to_ms, to_ttl_ms
+from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.primitives.wire.pages import decode_series
+from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.records import U64, Answer
+from quorate.primitives.wire.together import shown_name
+
+_BURST_MS: Final = 50
+"""By default, the tasks of this time may start together. Timers are not exact, and would slow a high rate."""
+STATES: Final = ("ready", "delayed", "assigned", "dead")
+"""By number; see ``work_queue_tasks.TaskState``."""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskInfo:
+    """A task in a work queue, as listings show it."""
+
+    id: int
+    value: Value
+    """A ``quorate.Unreadable`` if the bytes are no value."""
+    priority: int
+    attempts: int
+    """How often a worker got it."""
+    state: str
+    """``ready``, ``delayed``, ``assigned`` to a worker, or ``dead``."""
+    session: int
+    """The number of the worker's session in the queue's group; 0 if no worker has the task."""
+    reason: str = ""
+    """Why the task is dead; empty if it is not."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkStats:
+    """The numbers of tasks in a work queue by state, and of workers."""
+
+    ready: int = 0
+    delayed: int = 0
+    assigned: int = 0
+    dead: int = 0
+    waiting: int = 0
+    """Workers that wait for a task."""
+    submitted: int = 0
+    """All tasks since the queue was created."""
+    completed: int = 0
+    """Those of them that a worker completed."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkLimits:
+    """The limits of a work queue; see :meth:`WorkQueue.set_limits`."""
+
+    rate: int | None = None
+    """This many tasks start in ``per`` seconds; None: any number."""
+    per: float = 1.0
+    burst: int | None = None
+    """This many may start together after a pause."""
+    running: int | None = None
+    """Workers have at most this many tasks at once; None: any number."""
+
+
+def _number(id: bytes) -> int:
+    return int(U64.unpack(id)[0])
+
+
+def _listed(id: bytes, row: bytes) -> tuple[Any, int]:
+    return read_value(row[INFO.size :]), int(U64.unpack_from(row)[0])
+
+
+def _info(id: bytes, row: bytes) -> TaskInfo:
+    _, order, attempts, state, due, session = INFO.unpack_from(row)
+    reason = ""
+    if state == TaskState.DEAD:
+        reason = f"{due} workers were lost while they had it" if due else "its attempts failed"
+    value = read_value(row[INFO.size :])
+    return TaskInfo(_number(id), value, rank(order), attempts, STATES[state], session, reason)
+
+
+def _limit_end(limit_ms: int, asked: float, now: float) -> float:
+    """When a time limit ends by the client's clock, if the call was made at ``asked`` and returns ``now``.
+
+    The limit begins with the grant, which a call that has waited cannot date. It allows a tenth of the limit
+    for the answer's way."""
+    limit = limit_ms / 1000
+    return max(asked, now - limit / 10) + limit if limit_ms else math.inf
+
+
+class Task(Held):
+    """A task that this worker has until it finishes it or loses its lease.
+
+    ``async with task:`` runs a block and then completes the task. If the block raises an error, the task
+    fails and is tried again later. If the block is cancelled, the task returns to the queue, and the attempt
+    does not count. If the lease is lost, the block is cancelled and SessionLost raised. If only the time
+    limit is over, the block goes on, and :attr:`lost` is true after it: another worker may have the task.
+    To choose another pause, or to give the task up, call :meth:`fail` in the block.
+
+    Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
+    its place as if it had not been taken. They return False if the worker does not have the task any more:
+    its lease was lost or its time limit is over, and another worker may have the task now.
+    ``remaining()`` counts both the lease and the time limit.
+    """
+
+    WHAT = "a task of"
+
+    __slots__ = ("_ended", "_is_taken", "_retry_ms", "_until", "_verdict", "attempt", "id", "priority",
+                 "value")
+
+    def __init__(
+        self, port: ClientPort, ref: Reference, result: bytes, lease: Lease, retry_ms: int | None,
+        until: float = math.inf,
+    ) -> None:
+        id, token, attempt, order = TASK.unpack_from(result)
+        super().__init__(port, ref, token, lease)
+        self._retry_ms: Final = retry_ms
+        self._until = until
+        """When its time limit ends, by the client's clock."""
+        self._verdict: tuple[int, list[Any]] = (Op.RELEASE, [])
+        """The command that finishes the task, with its last arguments."""
+        self._ended: Callable[[], None] | None = None
+        """Called once when the worker is done with the task."""
+        self._is_taken = False
+        """Whether the queue has said that this worker does not have the task any more."""
+        self.id: Final[int] = id
+        """The task's number, which :meth:`WorkQueue.submit` returned."""
+        self.attempt: Final[int] = attempt
+        """1 when the task is tried for the first time."""
+        self.priority: Final[int] = rank(order)
+        """What the task was submitted with."""
+        self.value: Final[Any] = read_value(result[TASK.size :])
+        """What the task was submitted with; a ``quorate.Unreadable`` if another client sent bytes that are no
+        value."""
+
+    @property
+    def state(self) -> str:
+        """As for other grants. It is also ``lost`` if the task was removed, or its time limit was over, when
+        the worker finished or extended it."""
+        return LeaseState.LOST if self._is_taken else super().state
+
+    def remaining(self) -> float:
+        """Also counts the time limit.
+
+        :meta private:
+        """
+        left = 0.0 if self._is_taken else self._until - self._port.clock_seconds()
+        return max(0.0, min(super().remaining(), left))
+
+    async def complete(self) -> bool:
+        """Removes the task from the queue. Returns False if the worker does not have it any more."""
+        return await self._finish(Op.COMPLETE)
+
+    async def fail(self, retry_in: float | None = 0.0) -> bool:
+        """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
+        that is None, or if it has no attempts left. Returns False if the worker does not have it any more."""
+        return await self._finish(Op.FAIL, _retry_ms(retry_in))
+
+    async def extend(self, limit: float | None) -> bool:
+        """Sets a new time limit, in seconds from now; None: no limit. Returns False if the worker does not
+        have the task any more."""
+        if self.state not in (LeaseState.CONNECTED, LeaseState.SUSPENDED):
+            return False
+        limit_ms = _limit_ms(limit)
+        until = self._port.clock_seconds() + limit_ms / 1000 if limit_ms else math.inf
+        self._until = min(self._until, until)  # A shorter limit may take effect before the answer comes.
+        answer = await self._port.command(self._ref, Op.EXTEND, [self.id, self.token, limit_ms])
+        self._until = until
+        return self._had(answer)
+
+    def abandon(self) -> None:
+        """Leaves the task as it is until the session ends. Then the attempt counts as lost, not as failed.
+
+        :meta private:
+        """
+        self._released = True
+
+    async def _finish(self, op: int, *more: Any) -> bool:
+        self._verdict = (op, [*more])
+        try:
+            return await self.release()
+        finally:
+            self._verdict = (Op.RELEASE, [])
+
+    async def _send_release(self) -> Answer:
+        op, more = self._verdict
+        answer = await self._port.command(self._ref, op, [self.id, self.token, *more], carry_on=True)
+        self._had(answer)
+        return answer
+
+    def _had(self, answer: Answer) -> bool:
+        """Whether this worker still had the task, by the answer to a command about it."""
+        self._is_taken = self._is_taken or answer.code != Code.OK
+        return answer.code == Code.OK
+
+    async def _release_after_success(self) -> None:
+        self._verdict = (Op.COMPLETE, [])
+        await super()._release_after_success()
+
+    async def _release_after_error(self, error: BaseException) -> None:
+        if isinstance(error, Exception) and not isinstance(error, Interrupted):
+            self._verdict = (Op.FAIL, [self._retry_ms])
+        await super()._release_after_error(error)
+
+    def _release_lease(self) -> None:
+        super()._release_lease()
+        if self._ended is not None:
+            self._ended()
+            self._ended = None
+
+    def __repr__(self) -> str:
+        return f"<task {self.id} of {shown_name(self._ref.name)}, attempt {self.attempt}, {self.state}>"
+
+
+class Work(Items[Task]):
+    """The tasks of one worker, from :meth:`WorkQueue.work`: ``async for task in queue.work():``.
+
+    Call :meth:`close` to stop the worker, for example on SIGTERM: it gets no more tasks. A task that it has
+    stays its own until it is finished.
+    """
+
+    __slots__ = ("_freed", "_n", "_open", "_take")
+
+    MAY_WAIT: Final = False  # Blocking clients take no task in advance: no other worker would get it.
+    ITEMS_AHEAD: Final = 1  # So at most one task is on its way to a thread. Programs may read this.
+
+    def __init__(self, take: Callable[[], Any], n: int) -> None:
+        """``take`` waits for a task. The worker has at most ``n`` at a time."""
+        super().__init__()
+        self._take: Final = take
+        self._n: Final = n
+        self._open = 0
+        """The number of tasks that are not finished, and of calls that wait for one."""
+        self._freed: anyio.Event | None = None
+        """For the calls that wait until the worker may have another task."""
+
+    async def _next(self) -> Task:
+        """Waits until fewer than ``n`` tasks are unfinished, then for the next task."""
+        while self._open >= self._n:
+            if self._freed is None:
+                self._freed = anyio.Event()
+            await self._freed.wait()
+        self._open += 1
+        try:
+            task = await self._taken()
+        except BaseException:
+            self._end()
+            raise
+        task._ended = self._end
+        return task
+
+    async def _taken(self) -> Task:
+        while True:
+            with suppress(SessionLost):  # It had no task. The next call gets a new lease.
+                task: Task = await self._take()
+                return task
+
+    def _end(self) -> None:
+        self._open -= 1
+        if self._freed is not None:
+            self._freed.set()
+            self._freed = None
+
+
+class WorkQueue(WatchedHandle):
+    """Tasks for workers. Each task is given to one worker at a time, until one completes it.
+
+    A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
+    dies, hangs as a whole or is cut off from the cluster, the lease ends and the next worker gets the task.
+    The former worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
+    worker is lost before the cluster knows that the task is done. ``task.token`` is a fencing token: send it
+    along with changes outside the cluster, and reject lower tokens for the same task there.
+
+    Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
+    were submitted. A task that is returned takes its old place.
+
+    ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
+    that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` has one tried again.
+    Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
+    it is. Give it in every program: the first call creates the queue, even if it is a worker's.
+
+    A worker that is stopped, killed or cut off has not failed. But a task may be what ends its workers: if
+    ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.
+
+    Tasks are values like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
+    ``read`` sets how fresh an answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import asyncio, quorate
+
+    async def main():
+        async with quorate.connect("quorate://127.0.0.1:7400") as client:
+            jobs = client.work_queue("documented work")
+            await jobs.submit("sweep")
+            await jobs.submit("put out the fire", priority=10)
+            done = []
+            async for task in jobs.work():
+                async with task:  # completes it, or has it tried again if the block raises
+                    done.append(task.value)
+                if len(done) == 2:
+                    break
+            assert done == ["put out the fire", "sweep"]
+            assert (await jobs.stats()).completed >= 2
+
+    asyncio.run(main())  # or trio.run(main)
+    ```
+    """
+
+    TYPE = WorkQueueMachine.TYPE
+    NAME = WorkQueueMachine.NAME
+    SETTING = "attempts"
+    EVENTS = EventShape(
+        value=read_value,
+        key=_number,
+        kinds={RETURNED: "returned", DIED: "died"},
+        page=QueryOp.PAGE,
+        row=_listed,
+    )
+
+    __slots__ = ()
+
+    def __init__(
+        self, port: ClientPort, namespace: str, name: str, *, attempts: int | None = None,
+        read: ReadLevel = LINEARIZABLE,
+    ) -> None:
+        if attempts is not None and check_int64(attempts, "attempts") < 1:
+            raise ValueError(f"a task has at least 1 attempt, not {attempts}")
+        config = None if attempts is None else U64.pack(attempts)
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+
+    async def submit(
+        self, value: Value, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
+    ) -> int:
+        """Adds a task and returns its id. Workers get it after ``delay`` seconds.
+
+        With ``ttl``, the task waits for a worker until that many seconds from now, and is then removed;
+        watches report ``expired``. It never ends early, but a worker may get it a little later. A worker that
+        has the task keeps it, and a dead letter stays. A task that returns after that time is removed."""
+        return (await self.submit_many([value], priority=priority, delay=delay, ttl=ttl))[0]
+
+    async def submit_many(
+        self, values: Iterable[Value], *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
+    ) -> list[int]:
+        """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
+        them or none."""
+        op, first = Op.SUBMIT, [check_int64(priority, "priority"), to_ms(delay, "delay")]
+        if ttl is not None:
+            op, first = Op.SUBMIT_EXPIRING, [*first, to_ttl_ms(ttl)]
+            if ttl <= delay:
+                raise ValueError(f"no worker would get a task with ttl {ttl} and delay {delay}: raise ttl")
+        encoded = [encode_value(value) for value in several(values, "submit_many", "values")]
+        ids: list[int] = []
+        while len(ids) < len(encoded):
+            part = encoded[len(ids) : len(ids) + SUBMIT_MAX]
+            part = part[: fitting([len(value) for value in part], VALUE_BYTES_MAX)]
+            check_whole(self._port, len(part), len(encoded))
+            lengths = [len(value) for value in part]
+            answer = await self._port.command(self._ref, op, first + lengths, b"".join(part))
+            start = _number(answer.result)
+            ids += range(start, start + len(part))
+        return ids
+
+    def work(
+        self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0
+    ) -> Work:
+        """Iterates over tasks for this worker, with ``async for``, until :meth:`Work.close` is called. The
+        worker has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
+        block for each in a task group to work on several at once.
+
+        An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
+        not stop the worker.
+
+        The arguments are those of :meth:`take`. The iteration goes on after the client has lost its lease.
+        """
+        if type(n) is not int or n < 1:
+            raise ValueError(f"a worker has at least 1 task at a time, not {n!r}")
+        limit_ms, retry_ms = _limit_ms(limit), _retry_ms(retry_in)
+        return Work(lambda: self._take(limit_ms, retry_ms), n)
+
+    async def take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task:
+        """Waits for a task and returns it. Waiting workers are served in the order of their calls.
+
+        After ``limit`` seconds another worker gets the task, although this one lives, unless it is finished
+        or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
+        raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
+        None.
+
+        Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
+        cancelled call leaves the queue as it was, which may take up to a second.
+        """
+        return await self._take(_limit_ms(limit), _retry_ms(retry_in))
+
+    async def _take(self, limit_ms: int, retry_ms: int | None) -> Task:
+        asked = self._port.clock_seconds()
+        answer = await self._port.command(self._ref, Op.TAKE, [limit_ms], deferred=True)
+        until = _limit_end(limit_ms, asked, self._port.clock_seconds())
+        return Task(self._port, self._ref, answer.result, self._port.lease(self._ref), retry_ms, until)
+
+    async def try_take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task | None:
+        """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
+        queue's limits permit none."""
+        taken = await self._take_many(1, _limit_ms(limit), _retry_ms(retry_in), wait=False)
+        return taken[0] if taken else None
+
+    async def take_many(
+        self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0
+    ) -> list[Task]:
+        """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
+        order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB."""
+        if type(n) is not int or n < 1:
+            raise ValueError(f"a worker takes at least 1 task, not {n!r}")
+        return await self._take_many(min(n, MANY_MAX), _limit_ms(limit), _retry_ms(retry_in), wait=True)
+
+    async def _take_many(self, most: int, limit_ms: int, retry_ms: int | None, *, wait: bool) -> list[Task]:
+        asked = self._port.clock_seconds()
+        answer = await self._port.command(self._ref, Op.TAKE_MANY, [limit_ms, most, wait], deferred=True)
+        if answer.code != Code.OK:
+            return []
+        lease, series = self._port.lease(self._ref), decode_series(answer.result[len(SEVERAL) :])
+        until = _limit_end(limit_ms, asked, self._port.clock_seconds())
+        return [Task(self._port, self._ref, one, lease, retry_ms, until) for one in series if one is not None]
+
+    async def complete_many(self, tasks: Iterable[Task]) -> list[bool]:
+        """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
+        whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client."""
+        given = list(tasks)
+        for task in given:
+            if not isinstance(task, Task):
+                raise TypeError(f"complete_many takes the tasks that take() returned, not {task!r}")
+            is_here = (task._ref.namespace, task._ref.name) == (self.namespace, self._ref.name)
+            if task._port is not self._port or not is_here:
+                raise ValueError(f"{task!r} was not taken from {self!r} by this client: call its complete()")
+        check_whole(self._port, MANY_MAX, len(given))
+        completed: list[bool] = []
+        for start in range(0, len(given), MANY_MAX):
+            completed += await self._complete(given[start : start + MANY_MAX])
+        return completed
+
+    async def _complete(self, tasks: list[Task]) -> list[bool]:
+        """Like :meth:`Task.complete` for each of these, in one command."""
+        held = {at: task for at, task in enumerate(tasks) if task._begin_release()}
+        args = [number for task in held.values() for number in (task.id, task.token)]
+        try:
+            if len(held) < len(tasks) and self._port.gathering.step is not None:
+                raise self._port.gathering.step.unmet()
+            if held:
+                answer = await self._port.command(self._ref, Op.COMPLETE_MANY, args, carry_on=True)
+                completed = answer.result or bytes(len(held))  # A deleted queue answers nothing.
+                for task, is_completed in zip(held.values(), completed, strict=True):
+                    task._is_taken = not is_completed
+                    if is_completed and answer.code != Code.OK:  # Its transaction has not taken effect.
+                        task._undo_release()
+        except SessionLost:
+            return [False] * len(tasks)
+        except Exception:
+            for task in held.values():
+                task._undo_release()
+            raise
+        finally:
+            for task in held.values():
+                if task._released:
+                    task._release_lease()
+        return [at in held and not task._is_taken for at, task in enumerate(tasks)]
+
+    async def set_limits(
+        self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
+        running: int | None = None,
+    ) -> None:
+        """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
+
+        - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
+          ``burst`` tasks may start together: by default one, and those of another 50 ms.
+        - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep what they have.
+
+        Setting the same rate again does not let more tasks start, so each worker may call this."""
+        per_ms = to_ttl_ms(per, "per") if per is not None else 0
+        if not per_ms:
+            raise TypeError("per is a number of seconds, not None")
+        if rate is None and (burst is not None or per != 1):
+            raise ValueError("per and burst belong to a rate: give rate, too")
+        count = 0 if rate is None else _check_limit(rate, "rate", 1)
+        together = min(1 + count * _BURST_MS // per_ms, RATE_MAX) if burst is None else burst
+        most = None if running is None else _check_limit(running, "running", 0)
+        args = [count, per_ms, _check_limit(together, "burst", 1), most]
+        await self._port.command(self._ref, Op.SET_LIMITS, args)
+
+    async def limits(self, *, read: ReadLevel | None = None) -> WorkLimits:
+        """Returns what :meth:`set_limits` has set."""
+        answer = await self._port.query(self._ref, QueryOp.LIMITS, [], read=read or self._read)
+        if answer is None:
+            return WorkLimits()
+        rate, per_ms, burst, running = LIMITS.unpack(answer.result)
+        most = None if running < 0 else running
+        return WorkLimits(rate, per_ms / 1000, burst, most) if rate else WorkLimits(running=most)
+
+    async def retry(self, id: int) -> bool:
+        """Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
+        to live. Returns False if the task is neither."""
+        return (await self._port.command(self._ref, Op.RETRY, [_check_id(id)])).code == Code.OK
+
+    async def remove(self, id: int) -> bool:
+        """Removes a task in any state. A worker that has it cannot complete it any more, but is not
+        interrupted. Returns False if there is no such task."""
+        return (await self._port.command(self._ref, Op.REMOVE, [_check_id(id)])).code == Code.OK
+
+    async def get(self, id: int, *, read: ReadLevel | None = None) -> TaskInfo | None:
+        """Returns what is known of a task, or None if there is none, for example because it is completed."""
+        args = [_check_id(id)]
+        answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
+        return None if answer is None or answer.code != Code.OK else _info(U64.pack(id), answer.result)
+
+    async def stats(self, *, read: ReadLevel | None = None) -> WorkStats:
+        """Returns the numbers of tasks by state, and of waiting workers."""
+        answer = await self._port.query(self._ref, QueryOp.STATS, [], read=read or self._read)
+        return WorkStats() if answer is None else WorkStats(*STATS.unpack(answer.result))
+
+    async def size(self, *, read: ReadLevel | None = None) -> int:
+        """Returns the number of tasks that are not completed, without the dead letters."""
+        stats = await self.stats(read=read)
+        return stats.ready + stats.delayed + stats.assigned
+
+    async def clear(self, *, waiting_only: bool = False) -> int | None:
+        """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
+
+        With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. It takes a
+        round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
+        """
+        if not waiting_only:
+            await self._port.command(self._ref, Op.CLEAR, [])
+            return None
+        total = after = last = 0
+        while True:
+            answer = await self._port.command(self._ref, Op.CLEAR_WAITING, [after, last])
+            removed, after, last = CLEARING.unpack(answer.result)
+            total += int(removed)
+            if after == last:
+                return total
+
+    def tasks(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo]:
+        """Iterates over all tasks by id, with ``async for``, dead letters included. Each page of up to 1,000
+        tasks and 256 KiB is read at one moment."""
+        return self._walk(QueryOp.PAGE, read)
+
+    def dead_letters(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo]:
+        """Like :meth:`tasks`, for those that are not tried any more."""
+        return self._walk(QueryOp.DEAD_PAGE, read)
+
+    def _walk(self, op: int, read: ReadLevel | None) -> AsyncIterator[TaskInfo]:
+        return Walk(self._port, self._ref, op, _info, values=True, read=read or self._read)
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+    ) -> Watch:
+        """Watches the changes from now on: ``async with queue.watch() as events``. A task that is submitted
+        is ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
+        an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its time
+        to live ends; ``cleared`` means all. An event's key is the task's id. The options are those of
+        :meth:`Map.watch`."""
+        return self._watch(
+            position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes,
+        )
+
+
+def _limit_ms(limit: float | None) -> int:
+    """A time limit in milliseconds; 0 for None."""
+    if limit == 0:
+        raise ValueError("limit is above 0 seconds, or None")
+    return 0 if limit is None else to_ms(limit, "limit")
+
+
+def _retry_ms(retry_in: float | None) -> int | None:
+    return None if retry_in is None else to_ms(retry_in, "retry_in")
+
+
+def _check_limit(number: int, what: str, least: int) -> int:
+    if not least <= check_int64(number, what) <= RATE_MAX:
+        raise ValueError(f"{what} is {least} to {RATE_MAX} tasks, or None for no limit, not {number}")
+    return number
+
+
+def _check_id(id: int) -> int:
+    if check_int64(id, "id") < 0:
+        raise ValueError(f"a task's id is not negative, as {id} is")
+    return id
+
+
+publish(Task, TaskInfo, Work, WorkLimits, WorkQueue, WorkStats)

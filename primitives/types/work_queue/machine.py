@@ -1,0 +1,539 @@
+"""The replicated half of work queues: their commands and queries. ``machine_tasks.py`` has the rows.
+
+TAKE assigns the first ready task to the session of the command; the reply is deferred while there is none.
+The assignment's token is the revision of the command that made it. A worker finishes a task by its id and
+token, so a worker that lost the task cannot finish it for the next one. The task returns to its place when
+the worker's session ends, or when the time limit of the assignment is over.
+
+An attempt is *lost* if the worker's session ends, for instance because its computer failed or its program was
+stopped. That says little about the task, so lost attempts have a limit of their own. Below level 5 they count
+as failed ones.
+
+CLEAR raises the lowest valid id, which hides all tasks at once, and removes their rows in slices.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterator
+from itertools import islice
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_MORE_TYPES, LEVEL_OF_TASK_TOOLS
+from quorate.primitives.replicated.arguments import (
+    BAD_ARGS,
+    CONDITION,
+    PENDING,
+    asks_page,
+    bad_op,
+    cut,
+    within,
+)
+from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX
+from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
+from quorate.primitives.types.work_queue import machine_tasks as tasks
+from quorate.primitives.types.work_queue.machine_pace import (
+    LIMITS,
+    NO_TIMER,
+    RATE_MAX,
+    Pace,
+    decode_pace,
+    encode_pace,
+)
+from quorate.primitives.types.work_queue.machine_tasks import (
+    DEAD,
+    DROP,
+    DUE,
+    HELD,
+    HELD_BY,
+    LINE,
+    LOST_MAX,
+    PACED,
+    RETURNED,
+    SERVE,
+    SEVERAL,
+    TASK,
+    TASKS,
+    State,
+    TaskRow,
+    TaskState,
+    find,
+    rank,
+    save,
+    serve,
+    state_of,
+)
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PAGE_BYTES_MAX, TTL_MS_MAX
+from quorate.primitives.wire.operations import (
+    CLEAR,
+    PAGE_BY_INDEX,
+    TOKEN,
+    Body,
+    Boolean,
+    Length,
+    Number,
+    Operation,
+    Operations,
+    Space,
+)
+from quorate.primitives.wire.pages import decode_series, encode_page
+from quorate.primitives.wire.records import U64
+
+SUBMIT_MAX: Final = 200
+"""Tasks that one command submits."""
+MANY_MAX: Final = 100
+"""Tasks that one command takes, completes, or looks at to remove those that wait."""
+SLICE_HELD: Final = 50
+"""Tasks of an ended session that one command returns."""
+
+
+class Op:
+    """Commands. Never renumber: they are in logs. A task is answered as ``TASK`` and its value."""
+
+    SUBMIT: Final = 1
+    """``[priority, delay_ms, length, ...]``, body: the values; answers the first task's id, 8 bytes. The
+    others follow it."""
+    TAKE: Final = 2
+    """``[limit_ms]``; answers the first ready task; the reply is deferred while there is none. The task
+    returns after ``limit_ms`` unless it is 0."""
+    COMPLETE: Final = 3
+    """``[id, token]``; removes the task. This and the next three answer CONDITION if the session does not
+    have the task under this token."""
+    FAIL: Final = 4
+    """``[id, token, delay_ms]``; the task is ready again after the delay. It is dead if that is null, or if
+    it has no attempts left."""
+    RELEASE: Final = 5
+    """``[id, token]``; the task is ready again, as if it had not been taken."""
+    EXTEND: Final = 6
+    """``[id, token, limit_ms]``; sets a new time limit, from now."""
+    RETRY: Final = 7
+    """``[id]``; a delayed or dead task is ready, with all its attempts. CONDITION: it is neither."""
+    REMOVE: Final = 8
+    """``[id]``; removes a task in any state. CONDITION: there is none."""
+    CLEAR: Final = 9
+    """``[]``."""
+    SUBMIT_EXPIRING: Final = 10
+    """``[priority, delay_ms, ttl_ms, length, ...]``; like SUBMIT. From ``ttl_ms`` after this command on, the
+    tasks are removed instead of waiting."""
+    TAKE_MANY: Final = 11
+    """``[limit_ms, most, wait]``; like TAKE, and answers ``SEVERAL`` and a series of 1 to ``most`` tasks.
+    Without ``wait`` it answers CONDITION while there is none."""
+    COMPLETE_MANY: Final = 12
+    """``[id, token, id, token, ...]``; answers a byte for each task: 1 if it was completed, else 0."""
+    CLEAR_WAITING: Final = 13
+    """``[after, last]``; removes the ready and delayed ones among the next tasks above the id ``after``, up
+    to the id ``last`` (0: the latest). Answers ``CLEARING``."""
+    SET_LIMITS: Final = 14
+    """``[rate, per_ms, burst, running]``; see ``work_queue_pace.Pace``. ``running`` may be null."""
+
+
+class QueryOp:
+    """Queries. A task is answered as ``INFO`` and its value."""
+
+    STATS: Final = 1
+    """``[]``; answers ``STATS``."""
+    PAGE: Final = 2
+    """``[after, rows, values]``: a page of all tasks after the id ``after`` (empty: all); see ``pages``."""
+    DEAD_PAGE: Final = 3
+    """The same of the dead tasks."""
+    GET: Final = 4
+    """``[id]``; one task, or CONDITION."""
+    LIMITS: Final = 5
+    """``[]``; answers ``work_queue_pace.LIMITS``."""
+
+
+INFO: Final = struct.Struct(">QQIBQQ")
+"""A task: the revision of its submission, its rank, attempts, state, when its timer is due (log time in ms;
+0: never), and the session that has it (0: none). A dead task has no timer. If it is dead because of lost
+attempts, their number is in that place."""
+STATS: Final = struct.Struct(">QQQQQQQ")
+"""Ready, delayed, assigned and dead tasks, waiting workers, and all tasks submitted and completed so far."""
+CLEARING: Final = struct.Struct(">QQQ")
+"""The number of tasks that were removed, and the arguments of the next command. They are equal at the end."""
+
+_BAD_OP: Final = bad_op("work queue")
+_OVERLOADED: Final[Result] = (Code.OVERLOADED, b"too many workers wait for tasks of this queue")
+
+
+# --- Commands ---------------------------------------------------------------------------------------------
+
+
+def _submit(ctx: Context, args: list[Any], body: bytes, end_ms: int = 0) -> Result:
+    if len(args) < 3 or not within(args[0], INT_MIN, INT_MAX) or not within(args[1], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    values = cut(body, args[2:], SUBMIT_MAX)
+    if not isinstance(values, list):
+        return values
+    state = state_of(ctx)
+    first = state.last + 1
+    place, delay_ms = rank(args[0]), args[1]
+    for value in values:
+        id = state.last + 1
+        event_id = ctx.emit(EventKind.PUT, U64.pack(id), value, kept=True)
+        task = TaskRow(event_id, place, end_ms=end_ms)
+        state = tasks.delay(ctx, state._replace(last=id), id, task, delay_ms)
+    serve(ctx, state)
+    return Code.OK, U64.pack(first)
+
+
+def _submit_expiring(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if len(args) < 3 or not within(args[2], 1, TTL_MS_MAX):
+        return BAD_ARGS
+    # Log time is rounded down to milliseconds, so one more keeps the tasks from ending early.
+    return _submit(ctx, args[:2] + args[3:], body, ctx.log_time_ms + args[2] + 1)
+
+
+def _take(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 1 or not within(args[0], 0, TTL_MS_MAX):
+        return BAD_ARGS
+    return _ask(ctx, args[0], 0, wait=True)
+
+
+def _take_many(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 3 or not within(args[0], 0, TTL_MS_MAX) or not within(args[1], 1, MANY_MAX):
+        return BAD_ARGS
+    return _ask(ctx, args[0], args[1], wait=args[2]) if type(args[2]) is bool else BAD_ARGS
+
+
+def _ask(ctx: Context, limit_ms: int, most: int, *, wait: bool) -> Result:
+    """Assigns tasks to the command's session, or lets it wait in the line; see ``tasks.assign``."""
+    state = state_of(ctx)
+    if not state.waiting and tasks.available(ctx, state):
+        ctx.hold()
+        state, answer = tasks.assign(ctx, state, ctx.session, limit_ms, most)
+        save(ctx, state)
+        return answer
+    if not wait:
+        return CONDITION
+    if state.waiting >= WAITERS_MAX:
+        return _OVERLOADED
+    LINE.join(ctx, U64.pack(ctx.revision), U64.pack(limit_ms) + (U64.pack(most) if most else b""))
+    save(ctx, tasks.await_rate(ctx, state._replace(waiting=state.waiting + 1)))
+    return PENDING
+
+
+def _assigned(view: View, state: State, id: int, session: int, token: int) -> TaskRow | None:
+    """Returns the task if the session has it under this token."""
+    task = find(view, state, id)
+    if task is None or task.state != TaskState.ASSIGNED or task.session != session or task.token != token:
+        return None
+    return task
+
+
+def _finish(ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+    """Executes COMPLETE, FAIL, RELEASE or EXTEND."""
+    if body or len(args) != (2 if op == Op.COMPLETE or op == Op.RELEASE else 3):
+        return BAD_ARGS
+    if not within(args[0], 0, INT_MAX) or not within(args[1], 0, INT_MAX):
+        return BAD_ARGS
+    if len(args) == 3 and not within(args[2], 0, TTL_MS_MAX) and (op == Op.EXTEND or args[2] is not None):
+        return BAD_ARGS
+    id = args[0]
+    state = state_of(ctx)
+    task = _assigned(ctx, state, id, ctx.session, args[1])
+    if task is None:
+        return CONDITION
+    if op == Op.COMPLETE:
+        state = tasks.remove(ctx, state, id, task)
+        tasks.save_freed(ctx, state._replace(completed=state.completed + 1))
+    elif op == Op.FAIL:
+        serve(ctx, tasks.fail(ctx, state, id, task, args[2]))
+    elif op == Op.RELEASE:
+        serve(ctx, tasks.release(ctx, state, id, task))
+    else:
+        if task.timer != NO_TIMER:
+            ctx.disarm(task.timer)
+        timer = ctx.arm(ctx.log_time_ms + args[2] + 1, DUE + U64.pack(id)) if args[2] else NO_TIMER
+        tasks.put(ctx, id, task._replace(timer=timer))
+    return OK
+
+
+def _complete_many(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) % 2 or not 0 < len(args) <= 2 * MANY_MAX:
+        return BAD_ARGS
+    if not all(within(number, 0, INT_MAX) for number in args):
+        return BAD_ARGS
+    state = state_of(ctx)
+    completed: list[bool] = []
+    for at in range(0, len(args), 2):
+        task = _assigned(ctx, state, args[at], ctx.session, args[at + 1])
+        completed.append(task is not None)
+        if task is not None:
+            state = tasks.remove(ctx, state, args[at], task)
+    tasks.save_freed(ctx, state._replace(completed=state.completed + sum(completed)))
+    return Code.OK, bytes(completed)
+
+
+def _retry(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    state = state_of(ctx)
+    task = find(ctx, state, args[0])
+    if task is None or (task.state != TaskState.DEAD and task.state != TaskState.DELAYED):
+        return CONDITION
+    state = tasks.leave(ctx, state, args[0], task)
+    tasks.forget_losses(ctx, args[0], task)
+    ctx.emit(RETURNED, U64.pack(args[0]))
+    serve(ctx, tasks.make_ready(ctx, state, args[0], task._replace(attempts=0, end_ms=0)))
+    return OK
+
+
+def _remove_one(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
+        return BAD_ARGS
+    state = state_of(ctx)
+    task = find(ctx, state, args[0])
+    if task is None:
+        return CONDITION
+    tasks.save_freed(ctx, tasks.remove(ctx, state, args[0], task))
+    return OK
+
+
+def _clear(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if args or body:
+        return BAD_ARGS
+    state = state_of(ctx)
+    if state.ready or state.delayed or state.assigned or state.dead:
+        ctx.emit(EventKind.CLEARED, b"")
+        if not state.dropping:
+            ctx.arm(0, DROP)
+        save(ctx, state._replace(
+            cleared=state.last, ready=0, delayed=0, assigned=0, dead=0, rank=0, id=0, dropping=True
+        ))
+    return OK
+
+
+def _clear_waiting(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 2 or not within(args[0], 0, INT_MAX) or not within(args[1], 0, INT_MAX):
+        return BAD_ARGS
+    state = state_of(ctx)
+    last = args[1] or state.last
+    after = min(max(args[0], state.cleared), last)
+    rows = list(islice(ctx.table(TASKS).scan(U64.pack(after + 1), U64.pack(last + 1)), MANY_MAX))
+    removed = 0
+    for key, row in rows:
+        after, task = U64.unpack(key)[0], tasks.decode_task(row)
+        if task.state == TaskState.READY or task.state == TaskState.DELAYED:
+            state = tasks.remove(ctx, state, after, task)
+            removed += 1
+    if removed:
+        save(ctx, state)
+    return Code.OK, CLEARING.pack(removed, after if len(rows) == MANY_MAX else last, last)
+
+
+def _set_limits(ctx: Context, args: list[Any], body: bytes) -> Result:
+    if body or len(args) != 4 or not within(args[0], 0, RATE_MAX) or not within(args[1], 1, TTL_MS_MAX):
+        return BAD_ARGS
+    if not within(args[2], 1, RATE_MAX) or (args[3] is not None and not within(args[3], 0, RATE_MAX)):
+        return BAD_ARGS
+    state = state_of(ctx)
+    former = decode_pace(state.pace)
+    if former.timer != NO_TIMER:
+        ctx.disarm(former.timer)
+    pace = Pace(args[0], args[1], args[2], -1 if args[3] is None else args[3])
+    if pace.rate == former.rate and pace.per_ms == former.per_ms:  # Each worker may set it when it starts.
+        pace = pace._replace(paid_until_ms=former.paid_until_ms, paid_rest_ns=former.paid_rest_ns)
+    serve(ctx, state._replace(pace=encode_pace(pace)))
+    return OK
+
+
+_COMMANDS: Final[dict[int, Callable[[Context, list[Any], bytes], Result]]] = {
+    Op.SUBMIT: _submit,
+    Op.TAKE: _take,
+    Op.RETRY: _retry,
+    Op.REMOVE: _remove_one,
+    Op.CLEAR: _clear,
+    Op.SUBMIT_EXPIRING: _submit_expiring,
+    Op.TAKE_MANY: _take_many,
+    Op.COMPLETE_MANY: _complete_many,
+    Op.CLEAR_WAITING: _clear_waiting,
+    Op.SET_LIMITS: _set_limits,
+}
+
+
+def _shown(view: View, id: int, task: TaskRow) -> bytes:
+    """Encodes a task for an answer."""
+    (revision,) = U64.unpack_from(task.event_id)
+    (due_ms,) = U64.unpack_from(task.timer)
+    if task.state == TaskState.DEAD and len(view.config) == U64.size:
+        lost = tasks.losses(view, id, task)
+        due_ms = lost if lost >= LOST_MAX else 0
+    head = INFO.pack(revision, task.rank, task.attempts, task.state, due_ms, task.session)
+    return head + tasks.value_of(view, task)
+
+
+def _listed(
+    view: View, state: State, table: int, start: bytes, values: bool
+) -> Iterator[tuple[bytes, bytes]]:
+    """Iterates over the tasks in a table whose keys are ids, from ``start`` on."""
+    for id, _ in view.view(table).scan(start):
+        task = find(view, state, U64.unpack(id)[0])
+        if task is None:
+            raise InvariantViolation("a dead task without a row")
+        yield id, _shown(view, U64.unpack(id)[0], task) if values else b""
+
+
+_ID: Final = Number("id")
+_PRIORITY: Final = Number("priority", INT_MIN, INT_MAX)
+_DELAY: Final = Number("delay", 0, TTL_MS_MAX)
+_LIMIT: Final = Number("limit", 0, TTL_MS_MAX)
+
+
+class WorkQueueMachine(Machine):
+    """The replicated half of :class:`WorkQueue`."""
+
+    TYPE = 28
+    NAME = "work_queue"
+    OPERATIONS = Operations(
+        {
+            Op.SUBMIT: Operation(
+                "SUBMIT", _PRIORITY, _DELAY, each=(Length(),), least=1, most=SUBMIT_MAX, body=Body.VALUES,
+                space=Space.TAKES,
+            ),
+            Op.TAKE: Operation("TAKE", _LIMIT, deferred=True, space=Space.NEEDED),
+            Op.COMPLETE: Operation("COMPLETE", _ID, TOKEN, space=Space.FREES),
+            Op.FAIL: Operation(
+                "FAIL", _ID, TOKEN, Number("delay", 0, TTL_MS_MAX, or_none=True), space=Space.NEEDED
+            ),
+            Op.RELEASE: Operation("RELEASE", _ID, TOKEN, space=Space.NEEDED),
+            Op.EXTEND: Operation("EXTEND", _ID, TOKEN, _LIMIT, space=Space.NEEDED),
+            Op.RETRY: Operation("RETRY", _ID, space=Space.NEEDED),
+            Op.REMOVE: Operation("REMOVE", _ID, space=Space.FREES),
+            Op.CLEAR: CLEAR,
+            Op.SUBMIT_EXPIRING: Operation(
+                "SUBMIT_EXPIRING", _PRIORITY, _DELAY, Number("ttl", 1, TTL_MS_MAX), each=(Length(),), least=1,
+                most=SUBMIT_MAX, body=Body.VALUES, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS,
+            ),
+            Op.TAKE_MANY: Operation(
+                "TAKE_MANY", _LIMIT, Number("most", 1, MANY_MAX), Boolean("wait"), deferred=True,
+                space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
+            ),
+            Op.COMPLETE_MANY: Operation(
+                "COMPLETE_MANY", each=(_ID, TOKEN), least=1, most=MANY_MAX, space=Space.FREES,
+                level=LEVEL_OF_TASK_TOOLS,
+            ),
+            Op.CLEAR_WAITING: Operation(
+                "CLEAR_WAITING", Number("after"), Number("last"), space=Space.FREES, level=LEVEL_OF_TASK_TOOLS
+            ),
+            Op.SET_LIMITS: Operation(
+                "SET_LIMITS", Number("rate", 0, RATE_MAX), Number("per", 1, TTL_MS_MAX),
+                Number("burst", 1, RATE_MAX), Number("running", 0, RATE_MAX, or_none=True),
+                space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
+            ),
+        },
+        {
+            QueryOp.STATS: Operation("STATS"),
+            QueryOp.PAGE: PAGE_BY_INDEX,
+            QueryOp.DEAD_PAGE: PAGE_BY_INDEX,
+            QueryOp.GET: Operation("GET", _ID),
+            QueryOp.LIMITS: Operation("LIMITS"),
+        },
+        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
+        once=(),
+    )
+
+    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+        """Executes one of :class:`Op`."""
+        if Op.COMPLETE <= op <= Op.EXTEND:
+            return _finish(ctx, op, args, body)
+        command = _COMMANDS.get(op)
+        return _BAD_OP if command is None else command(ctx, args, body)
+
+    def would_wait(self, view: View, op: int, args: list[Any]) -> bool:
+        """Whether no task is available, or others wait."""
+        state = state_of(view)
+        return not tasks.available(view, state) or state.waiting > 0
+
+    def code_in_transaction(self, op: int, result: bytes) -> int:
+        """COMPLETE_MANY needs all its tasks, and CLEAR_WAITING may leave a rest."""
+        if op == Op.CLEAR_WAITING:
+            _, after, last = CLEARING.unpack(result)
+            return Code.OK if after == last else Code.TOO_LARGE
+        return Code.CONDITION if op == Op.COMPLETE_MANY and not all(result) else Code.OK
+
+    def query(self, view: View, op: int, args: list[Any], body: bytes) -> Result:
+        """Answers one of :class:`QueryOp`."""
+        state = state_of(view)
+        if body:
+            return BAD_ARGS
+        if op == QueryOp.PAGE or op == QueryOp.DEAD_PAGE:
+            return self._page(view, state, TASKS if op == QueryOp.PAGE else DEAD, args)
+        if op == QueryOp.GET:
+            if len(args) != 1 or not within(args[0], 0, INT_MAX):
+                return BAD_ARGS
+            task = find(view, state, args[0])
+            return CONDITION if task is None else (Code.OK, _shown(view, args[0], task))
+        if op != QueryOp.STATS and op != QueryOp.LIMITS:
+            return _BAD_OP
+        if args:
+            return BAD_ARGS
+        if op == QueryOp.LIMITS:
+            return Code.OK, LIMITS.pack(*decode_pace(state.pace)[:4])
+        return Code.OK, STATS.pack(
+            state.ready, state.delayed, state.assigned, state.dead, state.waiting, state.last, state.completed
+        )
+
+    def _page(self, view: View, state: State, table: int, args: list[Any]) -> Result:
+        if not asks_page(args):
+            return BAD_ARGS
+        after, rows_max, values = args
+        if type(after) is not bytes or len(after) not in (0, U64.size):
+            return BAD_ARGS
+        start = max(U64.pack(state.cleared), after) + b"\x00"
+        return Code.OK, encode_page(_listed(view, state, table, start, values), rows_max, PAGE_BYTES_MAX)
+
+    def timer(self, ctx: Context, payload: bytes) -> None:
+        """Ends a delay, an assignment or a time to live, gives tasks to more workers, or removes a slice of
+        cleared tasks."""
+        state = state_of(ctx)
+        if payload == SERVE:
+            serve(ctx, state)
+        elif payload == PACED:
+            serve(ctx, state._replace(pace=encode_pace(decode_pace(state.pace)._replace(timer=NO_TIMER))))
+        elif payload == DROP:
+            tasks.drop(ctx, state)
+        else:
+            (id,) = U64.unpack_from(payload, len(DUE))
+            task = find(ctx, state, id)
+            if task is None:  # It is cleared.
+                return
+            if task.state == TaskState.ASSIGNED:
+                serve(ctx, tasks.fail(ctx, state, id, task, 0))
+            else:
+                serve(ctx, tasks.make_ready(ctx, tasks.leave(ctx, state, id, task), id, task))
+
+    def session_ended(self, ctx: Context, session: int) -> bool:
+        """Returns a slice of the session's tasks, and removes a slice of its waiting workers."""
+        state = state_of(ctx)
+        held = ctx.table(HELD)
+        rows = list(islice(held.scan(U64.pack(session), U64.pack(session + 1)), SLICE_HELD))
+        for key, _ in rows:
+            id = HELD_BY.unpack(key)[1]
+            task = find(ctx, state, id)
+            if task is None:  # It is cleared.
+                held.delete(key)
+            else:
+                state = tasks.lose(ctx, state, id, task)
+        entries = LINE.drop(ctx, session)
+        serve(ctx, state._replace(waiting=state.waiting - len(entries)))
+        return len(rows) < SLICE_HELD and len(entries) < SLICE_WAITERS
+
+    def withdraw(self, ctx: Context, waiter: bytes, granted: bytes | None) -> Result:
+        """Removes a waiting worker, or returns its tasks as if they had not been taken."""
+        state = state_of(ctx)
+        if granted is None:
+            if LINE.withdraw(ctx, waiter) is not None:
+                save(ctx, state._replace(waiting=state.waiting - 1))
+            return OK
+        is_released = False
+        for taken in decode_series(granted[1:]) if granted[:1] == SEVERAL else [granted]:
+            if taken is not None and len(taken) > TASK.size:
+                id, token, _, _ = TASK.unpack_from(taken)
+                task = _assigned(ctx, state, id, U64.unpack_from(waiter)[0], token)
+                if task is not None:
+                    state, is_released = tasks.release(ctx, state, id, task), True
+        if is_released:
+            serve(ctx, state)
+        return OK

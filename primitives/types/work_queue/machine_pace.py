@@ -1,0 +1,82 @@
+"""The limits of a work queue on how fast its tasks start, and on how many run at once.
+
+The rate follows the generic cell rate algorithm: each task that starts moves a moment, ``paid_until``, one
+interval into the future. A task may start while that moment is less than ``burst`` intervals ahead.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import Final, NamedTuple
+
+from quorate.primitives.wire.limits import INT_MAX
+
+RATE_MAX: Final = 1_000_000_000
+"""The highest rate, burst and number of running tasks."""
+NO_TIMER: Final = bytes(16)
+LIMITS: Final = struct.Struct(">QQQq")
+"""The limits in an answer: the first four fields of :class:`Pace`."""
+_PACE: Final = struct.Struct(">QQQqQQ16s")
+_MS: Final = 1_000_000
+"""Intervals count nanoseconds, so that rounding them up slows no rate noticeably."""
+
+
+class Pace(NamedTuple):
+    """The limits of a queue, and how much of its rate is used up."""
+
+    rate: int = 0
+    """This many tasks start in ``per_ms``; 0: any number."""
+    per_ms: int = 0
+    burst: int = 0
+    """This many may start together after a pause."""
+    running: int = -1
+    """This many may be assigned at once; below 0: any number."""
+    paid_until_ms: int = 0
+    paid_rest_ns: int = 0
+    """``paid_until`` in log time, in two parts: its nanoseconds would not fit into 64 bits."""
+    timer: bytes = NO_TIMER
+    """The handle of the timer that serves waiting workers when the rate permits the next task."""
+
+
+def decode_pace(data: bytes) -> Pace:
+    """Decodes what :func:`encode_pace` returned."""
+    return tuple.__new__(Pace, _PACE.unpack(data)) if data else Pace()
+
+
+def encode_pace(pace: Pace) -> bytes:
+    """Encodes the limits; a queue without any stores nothing."""
+    return _PACE.pack(*pace) if pace.rate or pace.running >= 0 else b""
+
+
+def _interval_ns(pace: Pace) -> int:
+    return -(-pace.per_ms * _MS // pace.rate)
+
+
+def _ahead_ns(pace: Pace, now_ms: int) -> int:
+    return max(0, (pace.paid_until_ms - now_ms) * _MS + pace.paid_rest_ns)
+
+
+def by_rate(pace: Pace, now_ms: int) -> int:
+    """How many tasks the rate permits now."""
+    if not pace.rate:
+        return INT_MAX
+    return max(0, pace.burst + -_ahead_ns(pace, now_ms) // _interval_ns(pace))
+
+
+def permitted(pace: Pace, now_ms: int, assigned: int) -> int:
+    """How many tasks may start now, while ``assigned`` ones run."""
+    count = by_rate(pace, now_ms)
+    return count if pace.running < 0 else max(0, min(count, pace.running - assigned))
+
+
+def started(pace: Pace, now_ms: int, count: int) -> Pace:
+    """The pace after ``count`` tasks have started."""
+    if not pace.rate:
+        return pace
+    ahead_ms, rest_ns = divmod(_ahead_ns(pace, now_ms) + count * _interval_ns(pace), _MS)
+    return pace._replace(paid_until_ms=min(now_ms + ahead_ms, INT_MAX), paid_rest_ns=rest_ns)
+
+
+def next_start_ms(pace: Pace) -> int:
+    """The log time from which on a rate permits the next task."""
+    return pace.paid_until_ms - ((pace.burst - 1) * _interval_ns(pace) - pace.paid_rest_ns) // _MS

@@ -1,0 +1,403 @@
+"""The rows of a work queue, and how its tasks change their states, for ``machine.py``.
+
+A task has an id, which only grows, and a row with its state; its value is that of the event that submitted
+it. A task is ready, delayed, assigned to a worker, or dead. Ready tasks have a row in the order in which
+workers get them, by priority and then by id, and no scan passes over the others.
+
+The limits of a queue and the end of a task follow the other fields of their rows only if they are set. So
+queues without them have the rows that levels below 7 write.
+"""
+
+from __future__ import annotations
+
+import struct
+from itertools import islice
+from typing import Final, NamedTuple
+
+from quorate.primitives.errors import Code, InvariantViolation
+from quorate.primitives.levels import LEVEL_OF_LOSSES
+from quorate.primitives.replicated.line import Line
+from quorate.primitives.replicated.machine import Context, Result, View
+from quorate.primitives.types.work_queue.machine_pace import (
+    NO_TIMER,
+    by_rate,
+    decode_pace,
+    encode_pace,
+    next_start_ms,
+    permitted,
+    started,
+)
+from quorate.primitives.wire.events import EventKind
+from quorate.primitives.wire.limits import INT_MAX, PAGE_BYTES_MAX
+from quorate.primitives.wire.pages import encode_series
+from quorate.primitives.wire.records import U64
+
+SLICE_SERVED: Final = 50
+"""Workers that one command gives tasks to."""
+LOST_MAX: Final = 10
+"""A task is dead after this many lost attempts, if its queue limits attempts: it may be what ends its
+workers.
+"""
+SLICE_ROWS: Final = 150
+"""Cleared tasks that one slice removes."""
+
+
+class TaskState:
+    """States of a task, in rows and answers. Never renumber."""
+
+    READY: Final = 0
+    DELAYED: Final = 1
+    ASSIGNED: Final = 2
+    DEAD: Final = 3
+
+
+RETURNED: Final = 16
+"""Kind of event: a task that was assigned waits again."""
+DIED: Final = 17
+"""Kind of event: a task has no attempts left."""
+
+TASK: Final = struct.Struct(">QQIQ")
+"""An assigned task: its id, the token, the number of the attempt, and its rank; see :func:`rank`."""
+SEVERAL: Final = b"\xff"
+"""Begins an answer with a series of assigned tasks. No task's id begins with this byte."""
+
+_STATE_TABLE: Final = 0
+TASKS: Final = 1
+"""Id, 8 bytes → :class:`TaskRow`."""
+_READY: Final = 2
+"""The lowest valid id at that time, rank and id, 8 bytes each → nothing."""
+HELD: Final = 3
+"""Session and id of an assigned task, 8 bytes each → nothing."""
+DEAD: Final = 4
+"""Id of a dead task → nothing."""
+LINE: Final = Line(5)
+"""The workers that wait, in the tables 5 and 6. Each has its time limit, 8 bytes, and the number of tasks
+that it wants, 8 bytes, if it asked for several."""
+_LOST: Final = 6
+"""Id of a task with lost attempts → their number, 8 bytes. The line's keys in this table are longer."""
+
+_STATE: Final = struct.Struct(">QQQQQQQQQQQ?")
+_TASK: Final = struct.Struct(">10sQIBQQ16s")
+HELD_BY: Final = struct.Struct(">QQ")
+_PLACE: Final = struct.Struct(">QQQ")
+DROP: Final = b"\x00"
+SERVE: Final = b"\x01"
+DUE: Final = b"\x02"
+"""With a task's id: its delay, its time limit or its time to live is over."""
+PACED: Final = b"\x03"
+"""The rate permits the next task."""
+
+
+class State(NamedTuple):
+    """The one row of ``_STATE_TABLE``."""
+
+    cleared: int = 0
+    """Tasks up to this id are cleared."""
+    last: int = 0
+    """The id of the last task submitted, which is also their number."""
+    ready: int = 0
+    delayed: int = 0
+    assigned: int = 0
+    dead: int = 0
+    completed: int = 0
+    rank: int = 0
+    id: int = 0
+    """No ready task comes before this rank and id."""
+    served: int = 0
+    """The ticket, a revision, of the last waiter that left the head of the line."""
+    waiting: int = 0
+    """The number of waiting workers, including those of ended sessions."""
+    dropping: bool = False
+    """Whether a timer is armed to remove cleared tasks."""
+    pace: bytes = b""
+    """The encoded limits; see ``machine_pace.py``."""
+
+
+class TaskRow(NamedTuple):
+    """The row of a task."""
+
+    event_id: bytes
+    """The event that has the value."""
+    rank: int
+    attempts: int = 0
+    """How often it was assigned."""
+    state: int = TaskState.READY
+    session: int = 0
+    token: int = 0
+    """Session and token of the assignment."""
+    timer: bytes = NO_TIMER
+    """The handle of the timer that ends the delay, the assignment or the time to live."""
+    end_ms: int = 0
+    """From this log time on, the task is removed instead of waiting for a worker; 0: never."""
+
+
+def rank(priority: int) -> int:
+    """Returns the place of a priority in the order of tasks: higher priorities come first. Undoes itself."""
+    return INT_MAX - priority
+
+
+def state_of(view: View) -> State:
+    """Returns the queue's state."""
+    row = view.view(_STATE_TABLE).get(b"")
+    return State() if row is None else tuple.__new__(State, (*_STATE.unpack_from(row), row[_STATE.size :]))
+
+
+def save(ctx: Context, state: State) -> None:
+    """Stores the queue's state."""
+    ctx.table(_STATE_TABLE).put(b"", _STATE.pack(*state[:-1]) + state.pace)
+
+
+def decode_task(row: bytes) -> TaskRow:
+    """Decodes a row of ``TASKS``."""
+    return tuple.__new__(TaskRow, (*_TASK.unpack_from(row), int.from_bytes(row[_TASK.size :], "big")))
+
+
+def find(view: View, state: State, id: int) -> TaskRow | None:
+    """Returns the task, or None if there is none or it is cleared."""
+    row = view.view(TASKS).get(U64.pack(id)) if id > state.cleared else None
+    return None if row is None else decode_task(row)
+
+
+def put(ctx: Context, id: int, task: TaskRow) -> None:
+    """Stores a task."""
+    row = _TASK.pack(*task[:-1])
+    ctx.table(TASKS).put(U64.pack(id), row + U64.pack(task.end_ms) if task.end_ms else row)
+
+
+def value_of(view: View, task: TaskRow) -> bytes:
+    """Returns what a task was submitted with."""
+    value = view.event(task.event_id)
+    if value is None:
+        raise InvariantViolation("a task without the event that submitted it")
+    return value
+
+
+# --- Changes of a task's state. Each returns the new state of the queue, which the caller saves. ----------
+
+
+def make_ready(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+    """Puts a task, which is in no state, at its place among the ready ones. Removes it if its time to
+    live is over."""
+    timer = NO_TIMER
+    if task.end_ms:
+        if ctx.log_time_ms >= task.end_ms:
+            forget_losses(ctx, id, task)
+            _erase(ctx, id, task, EventKind.EXPIRED)
+            return state
+        timer = ctx.arm(task.end_ms, DUE + U64.pack(id))
+    put(ctx, id, task._replace(state=TaskState.READY, session=0, token=0, timer=timer))
+    ctx.table(_READY).put(_PLACE.pack(state.cleared, task.rank, id), b"")
+    if (task.rank, id) < (state.rank, state.id):
+        return state._replace(ready=state.ready + 1, rank=task.rank, id=id)
+    return state._replace(ready=state.ready + 1)
+
+
+def delay(ctx: Context, state: State, id: int, task: TaskRow, delay_ms: int) -> State:
+    """Makes a task, which is in no state, ready after a delay."""
+    if not delay_ms:
+        return make_ready(ctx, state, id, task)
+    # Log time is rounded down to milliseconds, so one more keeps the delay from ending early.
+    due_ms = ctx.log_time_ms + delay_ms + 1
+    timer = ctx.arm(min(due_ms, task.end_ms or due_ms), DUE + U64.pack(id))
+    put(ctx, id, task._replace(state=TaskState.DELAYED, session=0, token=0, timer=timer))
+    return state._replace(delayed=state.delayed + 1)
+
+
+def leave(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+    """Ends the state that a task is in: removes all its rows but that of the task, its timer and its hold."""
+    if task.timer != NO_TIMER:
+        ctx.disarm(task.timer)
+    if task.state == TaskState.READY:
+        ctx.table(_READY).delete(_PLACE.pack(state.cleared, task.rank, id))
+        return state._replace(ready=state.ready - 1)
+    if task.state == TaskState.DELAYED:
+        return state._replace(delayed=state.delayed - 1)
+    if task.state == TaskState.DEAD:
+        ctx.table(DEAD).delete(U64.pack(id))
+        return state._replace(dead=state.dead - 1)
+    ctx.table(HELD).delete(HELD_BY.pack(task.session, id))
+    if ctx.alive(task.session):
+        ctx.unhold(task.session)
+    return state._replace(assigned=state.assigned - 1)
+
+
+def losses(view: View, id: int, task: TaskRow) -> int:
+    """How many of a task's attempts were lost."""
+    if not task.attempts or view.level < LEVEL_OF_LOSSES:
+        return 0
+    row = view.view(_LOST).get(U64.pack(id))
+    return 0 if row is None else int(U64.unpack(row)[0])
+
+
+def forget_losses(ctx: Context, id: int, task: TaskRow) -> None:
+    """Removes the count of a task's lost attempts."""
+    if losses(ctx, id, task):
+        ctx.table(_LOST).delete(U64.pack(id))
+
+
+def remove(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+    """Removes a task in any state."""
+    state = leave(ctx, state, id, task)
+    if task.attempts > 1 or task.state != TaskState.ASSIGNED:  # Most tasks are completed at once.
+        forget_losses(ctx, id, task)
+    _erase(ctx, id, task, EventKind.REMOVED)
+    return state
+
+
+def _erase(ctx: Context, id: int, task: TaskRow, kind: int) -> None:
+    key = U64.pack(id)
+    ctx.table(TASKS).delete(key)
+    ctx.emit(kind, key, previous=task.event_id)
+
+
+def fail(ctx: Context, state: State, id: int, task: TaskRow, delay_ms: int | None) -> State:
+    """Ends an attempt: the task is ready after the delay. It is dead if that is None, or if it has no
+    attempts left."""
+    state = leave(ctx, state, id, task)
+    config = ctx.config
+    if delay_ms is None or (
+        len(config) == U64.size and task.attempts - losses(ctx, id, task) >= U64.unpack(config)[0]
+    ):
+        return _bury(ctx, state, id, task)
+    ctx.emit(RETURNED, U64.pack(id))
+    return delay(ctx, state, id, task, delay_ms)
+
+
+def lose(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+    """Ends an attempt whose worker's session has ended: the task is ready again. It is dead if it has lost
+    too many workers."""
+    if ctx.level < LEVEL_OF_LOSSES:
+        return fail(ctx, state, id, task, 0)
+    lost = losses(ctx, id, task) + 1
+    ctx.table(_LOST).put(U64.pack(id), U64.pack(lost))
+    state = leave(ctx, state, id, task)
+    if lost >= LOST_MAX and len(ctx.config) == U64.size:
+        return _bury(ctx, state, id, task)
+    ctx.emit(RETURNED, U64.pack(id))
+    return make_ready(ctx, state, id, task)
+
+
+def _bury(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+    """Makes a task, which is in no state, a dead letter."""
+    put(ctx, id, task._replace(state=TaskState.DEAD, session=0, token=0, timer=NO_TIMER))
+    ctx.table(DEAD).put(U64.pack(id), b"")
+    ctx.emit(DIED, U64.pack(id))
+    return state._replace(dead=state.dead + 1)
+
+
+def available(view: View, state: State) -> int:
+    """How many ready tasks the queue's limits permit workers to get now."""
+    if not state.pace:
+        return state.ready
+    return min(state.ready, permitted(decode_pace(state.pace), view.log_time_ms, state.assigned))
+
+
+def assign(ctx: Context, state: State, session: int, limit_ms: int, most: int = 0) -> tuple[State, Result]:
+    """Assigns available tasks to a session, which has a hold for the first one. Returns the new state and the
+    answer: one task if ``most`` is 0, otherwise a series of up to that many."""
+    count = min(most, available(ctx, state))
+    state, first = _assign_first(ctx, state, session, limit_ms)
+    tasks, size = [first], len(first)
+    while len(tasks) < count and size < PAGE_BYTES_MAX:
+        ctx.hold_again(session)
+        state, task = _assign_first(ctx, state, session, limit_ms)
+        tasks.append(task)
+        size += len(task)
+    if state.pace:
+        pace = started(decode_pace(state.pace), ctx.log_time_ms, len(tasks))
+        state = state._replace(pace=encode_pace(pace))
+    return state, (Code.OK, SEVERAL + encode_series(iter(tasks), INT_MAX) if most else first)
+
+
+def _assign_first(ctx: Context, state: State, session: int, limit_ms: int) -> tuple[State, bytes]:
+    """Assigns the first ready task, which must exist. Returns the new state, and ``TASK`` with the value."""
+    ready = ctx.table(_READY)
+    place = _PLACE.pack(state.cleared, state.rank, state.id)
+    if ready.get(place) is None:  # Often the next id is ready; a scan would have to read the store.
+        found = next(ready.scan(place, U64.pack(state.cleared + 1)), None)
+        if found is None:
+            raise InvariantViolation(f"a work queue lacks {state.ready} ready tasks that it counts")
+        place = found[0]
+    _, order, id = _PLACE.unpack(place)
+    task = find(ctx, state, id)
+    if task is None:
+        raise InvariantViolation(f"the ready task {id} has no row")
+    ready.delete(place)
+    if task.end_ms:
+        ctx.disarm(task.timer)
+    ctx.table(HELD).put(HELD_BY.pack(session, id), b"")
+    timer = ctx.arm(ctx.log_time_ms + limit_ms + 1, DUE + U64.pack(id)) if limit_ms else NO_TIMER
+    attempt, token = task.attempts + 1, ctx.revision
+    assigned = TaskRow(task.event_id, order, attempt, TaskState.ASSIGNED, session, token, timer, task.end_ms)
+    put(ctx, id, assigned)
+    state = state._replace(ready=state.ready - 1, assigned=state.assigned + 1, rank=order, id=id + 1)
+    return state, TASK.pack(id, token, attempt, order) + value_of(ctx, task)
+
+
+def serve(ctx: Context, state: State) -> None:
+    """Gives ready tasks to waiting workers and saves the state. A timer continues after ``SLICE_SERVED``
+    workers."""
+    spare = SLICE_SERVED  # Tasks beyond the first one of each worker.
+    for _ in range(SLICE_SERVED):
+        if not state.waiting or not available(ctx, state):
+            break
+        entry = LINE.first(ctx, U64.pack(state.served))
+        if entry is None:
+            raise InvariantViolation(f"a work queue's line lacks {state.waiting} workers that it counts")
+        LINE.remove(ctx, entry)
+        state = state._replace(served=U64.unpack(entry.place)[0], waiting=state.waiting - 1)
+        if ctx.alive(entry.session):  # The hold of the waiter becomes that of the task.
+            most, before = min(int.from_bytes(entry.load[U64.size :], "big"), spare + 1), state.assigned
+            state, answer = assign(ctx, state, entry.session, U64.unpack_from(entry.load)[0], most)
+            spare -= state.assigned - before - 1
+            ctx.answer(entry.waiter, answer)
+    if state.waiting and available(ctx, state):
+        ctx.arm(0, SERVE)
+    save(ctx, await_rate(ctx, state))
+
+
+def await_rate(ctx: Context, state: State) -> State:
+    """Arms a timer if the rate keeps ready tasks from waiting workers, unless there is one."""
+    if not state.pace or not state.ready or not state.waiting:
+        return state
+    pace = decode_pace(state.pace)
+    if pace.timer != NO_TIMER or by_rate(pace, ctx.log_time_ms):
+        return state
+    return state._replace(pace=encode_pace(pace._replace(timer=ctx.arm(next_start_ms(pace), PACED))))
+
+
+def save_freed(ctx: Context, state: State) -> None:
+    """Saves the state after tasks were removed. Under a limit, waiting workers may get others now."""
+    if state.pace:
+        serve(ctx, state)
+    else:
+        save(ctx, state)
+
+
+def release(ctx: Context, state: State, id: int, task: TaskRow) -> State:
+    """Returns an assigned task to its place, without counting the attempt."""
+    state = leave(ctx, state, id, task)
+    ctx.emit(RETURNED, U64.pack(id))
+    return make_ready(ctx, state, id, task._replace(attempts=task.attempts - 1))
+
+
+def drop(ctx: Context, state: State) -> None:
+    """Removes a slice of the cleared tasks."""
+    tasks, ready = ctx.table(TASKS), ctx.table(_READY)
+    rows = list(islice(tasks.scan(b"", U64.pack(state.cleared + 1)), SLICE_ROWS))
+    for key, row in rows:
+        task = decode_task(row)
+        if task.state != TaskState.READY:  # Its row among the ready ones may be under an older id.
+            leave(ctx, state, U64.unpack(key)[0], task)
+        elif task.end_ms:
+            ctx.disarm(task.timer)
+        forget_losses(ctx, U64.unpack(key)[0], task)
+        tasks.delete(key)
+        ctx.release(task.event_id)
+    places = list(islice(ready.scan(b"", U64.pack(state.cleared)), SLICE_ROWS))
+    for place, _ in places:
+        ready.delete(place)
+    if len(rows) == SLICE_ROWS or len(places) == SLICE_ROWS:
+        ctx.arm(0, DROP)
+    else:
+        save(ctx, state._replace(dropping=False))

@@ -1,0 +1,1 @@
+"""The formats, identifiers and limits that clients and replicas share."""

@@ -1,0 +1,492 @@
+"""Encodes and decodes arguments, values, keys and names. The only module that imports cbor2.
+
+- An *envelope* is one flat CBOR array, such as the arguments of a command. Nodes decode envelopes from any
+  client, so :func:`unpack` refuses everything that :func:`pack` cannot have made.
+- A *value* is CBOR in its deterministic form (RFC 8949, section 4.2.1), except that dicts keep the order of
+  their keys. Only clients decode values; state machines compare their bytes. Equal dicts may differ in the
+  order of their keys, so a leader replaces the expected value in a command by the stored bytes if both are
+  equal. Leaders of older releases do not, so clients compare, too.
+- A *key* has one byte for its type, and then bytes that sort like the keys.
+
+cbor2 accepts much more than the protocol permits (tuples, sets, Decimals, large integers, tags, trailing
+bytes, ``undefined``), and deeply nested lists crash its encoder. So types, depth and range are checked here
+before it encodes and after it decodes.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+import unicodedata
+from datetime import datetime, timedelta
+from io import BytesIO
+from typing import Any, Final, NoReturn
+from zlib import adler32
+
+from cbor2 import CBORDecodeError, CBORDecoder, CBOREncodeError, dumps, loads
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.wire.limits import (
+    ENVELOPE_BYTES_MAX,
+    INT_MAX,
+    INT_MIN,
+    KEY_BYTES_MAX,
+    NAME_BYTES_MAX,
+    VALUE_BYTES_MAX,
+    VALUE_DEPTH_MAX,
+)
+from quorate.primitives.wire.unreadable import Unreadable
+
+Value = Any
+"""A value that users may store: None, bool, int (64-bit), float, str, bytes, list, dict with str keys,
+datetime."""
+Key = str | bytes | int
+
+ENVELOPE_DEPTH_MAX: Final = 4
+"""The nesting of containers in an envelope, including the envelope itself."""
+
+ERROR_CHARS_MAX: Final = 200
+"""The part of cbor2's message that is passed on: it may repeat its input."""
+
+_KNOWN_TAGS: Final = (
+    0, 1, 2, 3, 4, 5, 25, 28, 29, 30, 35, 36, 37, 52, 54, 100, 256, 258, 260, 261, 1004, 43000, 55799,
+)
+"""The tags that cbor2 decodes without calling ``tag_hook``. A test looks for new ones."""
+
+
+def _refuse(value: object, immutable: bool) -> NoReturn:
+    raise ValueError("a tag")
+
+
+def _decode_datetime(value: object, immutable: bool) -> datetime:
+    if type(value) is not str:
+        raise ValueError("a date that is no text")
+    moment = datetime.fromisoformat(value)
+    if moment.utcoffset() is None:
+        raise ValueError("a date without a time zone")
+    return moment
+
+
+_ENVELOPE_TAGS: Final = dict.fromkeys(_KNOWN_TAGS, _refuse)
+_VALUE_TAGS: Final = {**_ENVELOPE_TAGS, 0: _decode_datetime}
+
+_MARK: Final = b"quorate!"
+_MARK_ITEM: Final = b"\x48" + _MARK
+
+_ONE_SHORT: Final = tuple(bytes((0x81, 0x40 + size)) for size in range(24))
+"""By length: the start of an envelope with one short byte string. Most commands have only a key as argument,
+so they are encoded and decoded without cbor2."""
+_NOTHING: Final = b"\x80"
+_TINY: Final[dict[bytes, list[int]]] = {_NOTHING: [], **{bytes((0x81, n)): [n] for n in range(24)}}
+"""The envelopes of nothing and of one small number, which counters and locks use."""
+
+_BYTES_HEADS: Final[tuple[bytes, ...]] = tuple(dumps(bytes(size))[: -size or None] for size in range(256))
+_STR_HEADS: Final[tuple[bytes, ...]] = tuple(dumps("x" * size)[: -size or None] for size in range(256))
+"""By length: the start of a short byte string or text. Most values are one, so they are encoded and decoded
+without cbor2."""
+_TINY_STRING_MAX: Final = 23
+"""Up to this length, the head of a string has one byte; then two."""
+
+_ENVELOPE_SCALARS: Final = frozenset((int, bytes, str, type(None), bool, float))
+_PLAIN: Final = frozenset((bytes, str, type(None), bool, float))
+"""Types of values that need no further check."""
+_VALUE_LEVELS_MAX: Final = VALUE_DEPTH_MAX + 3
+"""The depth limit for cbor2, which also counts tags and scalars."""
+_LONG_FLOAT: Final = b"\xfb"
+"""The first byte of a float of 8 bytes. It may also occur elsewhere in a value."""
+_ZEROS: Final = bytes(3)
+"""The end of a float of 8 bytes that would fit into 4 or 2."""
+_BYTES_TYPE: Final = 2
+_TEXT_TYPE: Final = 3
+_LIST_TYPE: Final = 4
+_DICT_TYPE: Final = 5
+_TAG_TYPE: Final = 6
+_SEVERAL_KEYS: Final = re.compile(b"[\xa2-\xbb]")
+"""The first byte of a dict with several keys. It may also occur elsewhere in a value."""
+_FIRST_CONTAINER: Final = _LIST_TYPE << 5
+_BEHIND_CONTAINERS: Final = (_DICT_TYPE + 1) << 5
+"""The first bytes of lists and dicts are in this range."""
+_SUM_MASK: Final = 0xFFFF
+"""The part of an Adler-32 checksum that is the sum of all bytes, independent of their order."""
+
+
+def pack(items: list[Any]) -> bytes:
+    """Encodes an envelope of None, bool, int (-2⁶³ to 2⁶⁴-1), float, str, bytes and small lists or dicts of
+    these. The same items give the same bytes. Raises :class:`TooLarge` above ``ENVELOPE_BYTES_MAX``."""
+    if len(items) == 1 and type(items[0]) is bytes and len(items[0]) < len(_ONE_SHORT):
+        return _ONE_SHORT[len(items[0])] + items[0]
+    if not items:
+        return _NOTHING
+    data: bytes = dumps(items, canonical=True)
+    if len(data) > ENVELOPE_BYTES_MAX:
+        raise TooLarge(f"arguments of {len(data)} bytes; at most {ENVELOPE_BYTES_MAX} are allowed")
+    return data
+
+
+def unpack(data: bytes) -> list[Any]:
+    """Decodes an envelope from an untrusted source. Raises ValueError unless it is exactly one array of at
+    most ``ENVELOPE_BYTES_MAX`` and ``ENVELOPE_DEPTH_MAX``, without tags, indefinite lengths, duplicate keys,
+    undefined or simple values."""
+    size = len(data)
+    if 1 < size < len(_ONE_SHORT) + 2 and data[0] == 0x81 and data[1] == 0x40 + size - 2:
+        return [data[2:]]
+    if size <= 2 and (tiny := _TINY.get(data)) is not None:
+        return [*tiny]
+    if size > ENVELOPE_BYTES_MAX:
+        raise ValueError(f"an envelope of {size} bytes")
+    items = _decode(data, _ENVELOPE_TAGS, ENVELOPE_DEPTH_MAX)
+    if type(items) is not list:
+        raise ValueError("not an array")
+    scalars = _ENVELOPE_SCALARS
+    for item in items:
+        if type(item) not in scalars:
+            _check_envelope(item)
+    return items
+
+
+def _decode(data: bytes, tags: dict[int, Any], depth: int) -> Any:
+    """Decodes the only item in ``data``. Raises ValueError for anything else.
+
+    cbor2's ``loads`` does not report trailing bytes. So a sentinel is appended and both are decoded as a
+    pair: the second item is the sentinel only if the first one used all the data. If the data themselves
+    contain the sentinel, the slower stream decoder reports where the item ends.
+    """
+    try:
+        if _MARK not in data:
+            item, mark = loads(
+                b"\x82" + data + _MARK_ITEM, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth,
+                allow_indefinite=False, allow_duplicate_keys=False,
+            )
+            if mark == _MARK:
+                return item
+        else:
+            stream = BytesIO(data)
+            item = CBORDecoder(
+                stream, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth - 1,
+                allow_indefinite=False, allow_duplicate_keys=False,
+            ).decode()
+            if stream.tell() == len(data):
+                return item
+    except (CBORDecodeError, ValueError, TypeError, OverflowError) as error:
+        text = str(error)[:ERROR_CHARS_MAX]
+        raise ValueError(f"not the CBOR expected: {text}") from error
+    raise ValueError("bytes behind the CBOR")
+
+
+def _check_envelope(item: Any) -> None:
+    kind = type(item)
+    if kind is list:
+        for part in item:
+            _check_envelope(part)
+    elif kind is dict:
+        for key, part in item.items():
+            if type(key) is not str and type(key) is not int:
+                raise ValueError(f"a key of type {type(key).__name__}")
+            _check_envelope(part)
+    elif kind not in _ENVELOPE_SCALARS:
+        raise ValueError(f"an item of type {kind.__name__}")
+
+
+def encode_value(value: Value) -> bytes:
+    """Encodes a value. Equal values have equal bytes, unless they contain dicts whose keys are in another
+    order.
+
+    Raises TypeError, which names the part, for anything that cannot be stored (an integer beyond 64 bits, a
+    naive datetime, a tuple, a subclass), and :class:`TooLarge` beyond depth ``VALUE_DEPTH_MAX`` or
+    ``VALUE_BYTES_MAX`` bytes.
+    """
+    try:
+        if type(value) is bytes:
+            if len(value) < len(_BYTES_HEADS):
+                return _BYTES_HEADS[len(value)] + value
+        elif type(value) is str:
+            text = value.encode()
+            if len(text) < len(_STR_HEADS):
+                return _STR_HEADS[len(text)] + text
+        elif _check_value(value, ()):
+            return _check_size(_dump_in_order(value))
+        data: bytes = dumps(value, canonical=True)
+    except (UnicodeEncodeError, CBOREncodeError) as error:
+        raise TypeError(f"the value cannot be stored: {error}") from error
+    return _check_size(data)
+
+
+def _check_size(data: bytes) -> bytes:
+    if len(data) > VALUE_BYTES_MAX:
+        raise TooLarge(f"a value of {len(data)} bytes; at most {VALUE_BYTES_MAX} are stored")
+    return data
+
+
+def _dump_in_order(value: Value) -> bytes:
+    """Encodes like cbor2's canonical form, but without sorting dicts. cbor2's plain form does not sort and is
+    faster, but may have floats longer than necessary."""
+    data: bytes = dumps(value)
+    if _LONG_FLOAT in data and _ZEROS in data:
+        data = dumps(value, canonical=True, encoders=_IN_ORDER)
+    return data
+
+
+def _write_dict(encoder: Any, items: dict[str, Any]) -> None:
+    encoder.encode_length(_DICT_TYPE, len(items))
+    encode = encoder.encode
+    for key, part in items.items():
+        encode(key)
+        encode(part)
+
+
+def _write_list(encoder: Any, items: list[Any]) -> None:
+    if _PLAIN.issuperset(map(type, items)):  # Long lists of floats take half the time this way.
+        encoder.write(dumps(items, canonical=True))
+        return
+    encoder.encode_length(_LIST_TYPE, len(items))
+    for part in items:
+        encoder.encode(part)
+
+
+_IN_ORDER: Final[dict[type, Any]] = {dict: _write_dict, list: _write_list}
+
+
+def decode_value(data: bytes) -> Value:
+    """Decodes a value. Raises ValueError if :func:`encode_value` cannot have made it."""
+    size = len(data)
+    if 0 < size < len(_BYTES_HEADS) + 2:
+        at = 1 if size <= _TINY_STRING_MAX + 1 else 2
+        head = data[:at]
+        if head == _BYTES_HEADS[size - at]:
+            return data[at:]
+        if head == _STR_HEADS[size - at]:
+            try:
+                return data[at:].decode()
+            except UnicodeDecodeError:
+                pass  # cbor2 reports what is wrong.
+    value = _decode(data, _VALUE_TAGS, _VALUE_LEVELS_MAX)
+    kind = type(value)
+    if kind is not bytes and kind is not str:
+        try:
+            _check_value(value, ())
+        except (TypeError, TooLarge) as error:
+            raise ValueError(str(error)) from error
+    return value
+
+
+def read_value(data: bytes) -> Value:
+    """Decodes a value. Returns an :class:`Unreadable` if it is malformed."""
+    try:
+        return decode_value(data)
+    except ValueError as error:
+        return Unreadable("the value", data, str(error))
+
+
+def has_order(value: Value) -> bool:
+    """Returns whether an equal value may have other bytes, because ``value`` contains a dict with several
+    keys."""
+    return _check_value(value, ()) > 1
+
+
+def may_have_order(data: bytes) -> bool:
+    """Returns whether an encoded value is a list or dict. Only these can equal a value with other bytes."""
+    return len(data) > 0 and _FIRST_CONTAINER <= data[0] < _BEHIND_CONTAINERS
+
+
+def equals(data: bytes, other: bytes) -> bool:
+    """Returns whether two encoded values are equal, apart from the order of dicts' keys. Malformed bytes
+    equal only themselves."""
+    if data == other:
+        return True
+    if len(data) != len(other) or not may_have_order(data):  # The order does not affect the length.
+        return False
+    # Nor does it affect the sum of the bytes, which distinguishes most values without decoding them.
+    if adler32(data) & _SUM_MASK != adler32(other) & _SUM_MASK:
+        return False
+    try:
+        return bool(_sorted(data) == _sorted(other))
+    except ValueError:
+        return False
+
+
+def canonical(data: bytes) -> bytes:
+    """Returns the same bytes for all encoded values that are equal apart from the order of dicts' keys. Bytes
+    that are no CBOR stay as they are.
+
+    Machines store digests of the result. So it must not depend on the versions of Python and cbor2, which may
+    differ between replicas: this compares and moves bytes, and decodes no value."""
+    if not may_have_order(data) or _SEVERAL_KEYS.search(data) is None:
+        return data
+    try:
+        item, end = _sorted_item(data, 0, _VALUE_LEVELS_MAX)
+    except (ValueError, IndexError):
+        return data
+    return item if end == len(data) else data
+
+
+def _sorted_item(data: bytes, start: int, levels: int) -> tuple[bytes, int]:
+    """Returns the item that begins at ``start``, with the entries of its dicts in the order of their keys'
+    bytes, and where it ends. Raises ValueError or IndexError if it is malformed."""
+    if not levels:
+        raise ValueError("nested too deeply")
+    kind, number = data[start] >> 5, data[start] & 31
+    at = start + 1
+    if number >= 24:
+        if number > 27:
+            raise ValueError("an indefinite length")
+        end = at + (1 << (number - 24))
+        number = int.from_bytes(data[at:end], "big")
+        at = end
+    if kind in (_LIST_TYPE, _TAG_TYPE):
+        parts = [data[start:at]]
+        for _ in range(number if kind == _LIST_TYPE else 1):
+            part, at = _sorted_item(data, at, levels - 1)
+            parts.append(part)
+        return b"".join(parts), at
+    if kind == _DICT_TYPE:
+        head = data[start:at]
+        entries: list[tuple[bytes, bytes]] = []
+        for _ in range(number):
+            key, at = _sorted_item(data, at, levels - 1)
+            part, at = _sorted_item(data, at, levels - 1)
+            entries.append((key, part))
+        entries.sort()
+        return head + b"".join([key + part for key, part in entries]), at
+    if kind in (_BYTES_TYPE, _TEXT_TYPE):
+        at += number
+    if at > len(data):
+        raise ValueError("it ends too early")
+    return data[start:at], at
+
+
+def _sorted(data: bytes) -> bytes:
+    return bytes(dumps(decode_value(data), canonical=True))
+
+
+def _check_value(value: Value, path: tuple[object, ...]) -> int:
+    """Returns the number of keys of the largest dict in ``value``. Raises TypeError or TooLarge if the value
+    cannot be stored. ``path`` leads to it from the outermost value."""
+    kind = type(value)
+    keys = 0
+    if kind in _PLAIN:
+        return keys
+    if kind is int:
+        if not INT_MIN <= value <= INT_MAX:
+            raise TypeError(f"{_where(path)} is an integer beyond 64 bits: store it as a str")
+    elif kind is datetime:
+        offset = value.utcoffset()
+        if offset is None:
+            raise TypeError(
+                f"{_where(path)} is a datetime without a time zone: add one, as in datetime.now(UTC)"
+            )
+        if offset % timedelta(minutes=1):
+            raise TypeError(f"{_where(path)} is a datetime whose time zone is not of whole minutes")
+    elif kind is not list and kind is not dict:
+        raise TypeError(
+            f"{_where(path)} is of type {kind.__name__}, which cannot be stored: convert it to a bool, int, "
+            "float, str, bytes, list, dict or datetime"
+        )
+    elif len(path) == VALUE_DEPTH_MAX:
+        raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
+    elif kind is list:
+        for at, part in enumerate(value):
+            if type(part) not in _PLAIN:
+                found = _check_value(part, (*path, at))
+                if found > keys:
+                    keys = found
+    else:
+        keys = len(value)
+        for key, part in value.items():
+            if type(key) is not str:
+                raise TypeError(f"{_where(path)} has a key of type {type(key).__name__}; dicts' keys are str")
+            if type(part) not in _PLAIN:
+                found = _check_value(part, (*path, key))
+                if found > keys:
+                    keys = found
+    return keys
+
+
+def _where(path: tuple[object, ...]) -> str:
+    return "the value" if not path else "the value's part " + "".join(f"[{step!r}]" for step in path)
+
+
+_INT_KEY: Final = 1
+_BYTES_KEY: Final = 2
+_STR_KEY: Final = 3
+_INT: Final = struct.Struct(">BQ")
+_STR_PREFIX: Final = bytes((_STR_KEY,))
+_BYTES_PREFIX: Final = bytes((_BYTES_KEY,))
+
+
+def encode_key(key: Key | Unreadable) -> bytes:
+    """Encodes a key. Ints sort before bytes before strs, each in its own order (strs by code point). An
+    :class:`Unreadable` keeps its bytes.
+
+    Keys are taken as given: not normalized, control characters allowed. Raises TypeError for other types,
+    an integer beyond 64 bits or text that is not Unicode; :class:`TooLarge` over ``KEY_BYTES_MAX``.
+    """
+    # Each check names the type, so that the compiler knows it.
+    if type(key) is str:
+        try:
+            data = _STR_PREFIX + key.encode()
+        except UnicodeEncodeError as error:
+            raise TypeError(f"the key is not Unicode text: {error}") from error
+    elif type(key) is bytes:
+        data = _BYTES_PREFIX + key
+    elif type(key) is int:
+        if not INT_MIN <= key <= INT_MAX:
+            raise TypeError("the key is an integer beyond 64 bits: use a str")
+        return _INT.pack(_INT_KEY, key - INT_MIN)
+    elif isinstance(key, Unreadable):
+        return key.data
+    else:
+        raise TypeError(f"the key is of type {type(key).__name__}; keys are str, bytes or int")
+    if len(data) > KEY_BYTES_MAX + 1:
+        raise TooLarge(f"a key of {len(data) - 1} bytes; at most {KEY_BYTES_MAX} are allowed")
+    return data
+
+
+def decode_key(data: bytes) -> Key:
+    """Decodes a key. Raises ValueError if :func:`encode_key` cannot have made it."""
+    kind = data[0] if data else 0
+    if kind == _INT_KEY and len(data) == _INT.size:
+        number: int = _INT.unpack(data)[1]
+        return number + INT_MIN
+    if len(data) <= KEY_BYTES_MAX + 1:
+        if kind == _STR_KEY:
+            return data[1:].decode()
+        if kind == _BYTES_KEY:
+            return data[1:]
+    raise ValueError("not the bytes of a key")
+
+
+def read_key(data: bytes) -> Any:
+    """Decodes a key. Returns an :class:`Unreadable` if it is malformed, which :func:`encode_key` accepts."""
+    try:
+        return decode_key(data)
+    except ValueError as error:
+        return Unreadable("the key", data, str(error))
+
+
+def check_name(name: object, what: str = "name") -> str:
+    """Returns ``name`` in NFC. Raises TypeError, ValueError or :class:`TooLarge` unless it has 1 to
+    ``NAME_BYTES_MAX`` bytes of UTF-8 and no control characters. Messages call it ``what``."""
+    if type(name) is not str:
+        raise TypeError(f"a {what} is a str, not {type(name).__name__}")
+    if name.isascii():
+        size = len(name)
+    else:
+        try:
+            name = unicodedata.normalize("NFC", name)
+            size = len(name.encode())
+        except UnicodeEncodeError:
+            raise ValueError(f"the {what} is not Unicode text") from None
+    if size > NAME_BYTES_MAX:
+        raise TooLarge(f"a {what} of {size} bytes; at most {NAME_BYTES_MAX} are allowed")
+    if not name:
+        raise ValueError(f"the {what} is empty")
+    if not name.isprintable():
+        for character in name:
+            if unicodedata.category(character) == "Cc":
+                raise ValueError(f"the {what} has a control character, U+{ord(character):04X}")
+    return name
+
+
+def check_namespace(namespace: object) -> str:
+    """Like :func:`check_name`, but accepts the empty name, which is the default namespace."""
+    return "" if namespace == "" else check_name(namespace, "namespace")

@@ -1,0 +1,29 @@
+"""Checks durations that users give in seconds, and converts them to the milliseconds of the wire."""
+
+from __future__ import annotations
+
+import math
+
+from quorate.primitives.wire.limits import TTL_MS_MAX
+
+
+def to_ttl_ms(ttl: float | None, what: str = "ttl") -> int:
+    """A time to live in milliseconds, rounded up; 0 for None. Raises TypeError or ValueError, which name it
+    as ``what``, unless it is a number of seconds above 0 and at most ``TTL_MS_MAX``."""
+    if ttl is None:
+        return 0
+    if type(ttl) is not int and type(ttl) is not float:
+        raise TypeError(f"{what} is a number of seconds, not {type(ttl).__name__}")
+    if not 0 < ttl <= TTL_MS_MAX // 1000:
+        raise ValueError(f"{what} is above 0 and at most {TTL_MS_MAX // 1000} seconds, not {ttl}")
+    return math.ceil(ttl * 1000)
+
+
+def to_ms(seconds: float, what: str) -> int:
+    """A duration in milliseconds, rounded up. Raises TypeError or ValueError, which name it as ``what``,
+    unless it is a number of seconds from 0 to ``TTL_MS_MAX``."""
+    if type(seconds) is not int and type(seconds) is not float:
+        raise TypeError(f"{what} is a number of seconds, not {type(seconds).__name__}")
+    if not 0 <= seconds <= TTL_MS_MAX // 1000:
+        raise ValueError(f"{what} is 0 to {TTL_MS_MAX // 1000} seconds, not {seconds}")
+    return math.ceil(seconds * 1000)

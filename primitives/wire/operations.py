@@ -1,0 +1,497 @@
+"""Describes the commands and queries that clients may send. Each state machine describes its own.
+
+A leader refuses every request that does not match its description, before a command enters the log. Machines
+check their arguments again, because a log may hold commands that an older release accepted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any, Final
+
+from quorate.primitives.errors import Code, TooLarge
+from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.wire.codec import check_namespace, decode_key
+from quorate.primitives.wire.limits import (
+    ENCODED_KEY_BYTES_MAX,
+    INT_MAX,
+    INT_MIN,
+    PAGE_ROWS_MAX,
+    TTL_MS_MAX,
+    VALUE_BYTES_MAX,
+)
+from quorate.primitives.wire.together import check_full_name
+
+SHOWN_CHARS_MAX: Final = 60
+"""The part of a wrong argument that a message shows."""
+
+
+class Refused(Exception):
+    """A request does not match its description. ``text`` names the field, its value and what is expected."""
+
+    def __init__(self, code: int, text: str) -> None:
+        super().__init__(text)
+        self.code: Final = code
+        self.text: Final = text
+
+
+def _head_bytes(number: int) -> int:
+    """The size of the shortest CBOR head with this number or length."""
+    if number < 24:
+        return 1
+    if number < 1 << 8:
+        return 2
+    if number < 1 << 16:
+        return 3
+    return 5 if number < 1 << 32 else 9
+
+
+def shown(item: Any) -> str:
+    """Formats a wrong argument for a message."""
+    text = f"the bytes {item.hex() or '(none)'}" if type(item) is bytes else repr(item)
+    return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}…"
+
+
+# --- Arguments --------------------------------------------------------------------------------------------
+
+
+class Argument:
+    """An argument: its name, and its permitted values in words."""
+
+    __slots__ = ("expected", "name")
+
+    def __init__(self, name: str, expected: str) -> None:
+        self.name: Final = name
+        self.expected: Final = expected
+
+    def size(self, item: Any) -> int:
+        """Returns the size of the shortest encoding of ``item``, or 0 if it is not permitted."""
+        raise NotImplementedError
+
+
+class Number(Argument):
+    """An integer from ``least`` to ``most``, or None where ``or_none``.
+
+    ``only_with``: a flag without which the number must be 0, because it would be ignored. ``not_with``: a
+    flag with which it must be 0.
+    """
+
+    __slots__ = ("least", "most", "not_with", "only_with", "or_none")
+
+    def __init__(
+        self, name: str, least: int = 0, most: int = INT_MAX, *, or_none: bool = False, only_with: int = 0,
+        not_with: int = 0,
+    ) -> None:
+        super().__init__(name, f"an integer from {least} to {most}{' or null' if or_none else ''}")
+        self.least: Final = least
+        self.most: Final = most
+        self.or_none: Final = or_none
+        self.only_with: Final = only_with
+        self.not_with: Final = not_with
+
+    def size(self, item: Any) -> int:
+        if type(item) is not int:
+            return 1 if item is None and self.or_none else 0
+        if not self.least <= item <= self.most:
+            return 0
+        return _head_bytes(item if item >= 0 else -1 - item)
+
+
+class Length(Number):
+    """The length of a value in the body, or 0 where ``or_none``: there is no value."""
+
+    __slots__ = ()
+
+    def __init__(self, *, or_none: bool = False) -> None:
+        super().__init__("length", 0 if or_none else 1, VALUE_BYTES_MAX)
+
+
+class Flags(Argument):
+    """A sum of flags. ``apart`` is the sum of two that exclude each other, ``later`` that of those which need
+    the operation's ``later_level``."""
+
+    __slots__ = ("flags", "later", "sums")
+
+    def __init__(self, *flags: int, apart: int = 0, later: int = 0) -> None:
+        super().__init__("flags", f"a sum of {', '.join(map(str, flags))}, or 0")
+        self.flags: Final = flags
+        self.later: Final = later
+        known = sum(flags)
+        sums = [n for n in range(known + 1) if n & known == n and (not apart or n & apart != apart)]
+        self.sums: Final = frozenset(sums)
+        """The permitted sums."""
+
+    def size(self, item: Any) -> int:
+        return _head_bytes(item) if type(item) is int and item in self.sums else 0
+
+
+class Boolean(Argument):
+    """True or false."""
+
+    __slots__ = ()
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name, "true or false")
+
+    def size(self, item: Any) -> int:
+        return 1 if type(item) is bool else 0
+
+
+class Key(Argument):
+    """A key to store, exactly as ``codec.encode_key`` encodes it."""
+
+    __slots__ = ()
+
+    def __init__(self, name: str = "key") -> None:
+        forms = "01 and 8 bytes, 02 and bytes, or 03 and UTF-8"
+        super().__init__(name, f"a key's bytes: {forms}, {ENCODED_KEY_BYTES_MAX} at most")
+
+    def size(self, item: Any) -> int:
+        if type(item) is not bytes:
+            return 0
+        size = len(item)
+        if not 0 < size <= ENCODED_KEY_BYTES_MAX:
+            return 0
+        if item[0] != _TEXT_KEY or not item.isascii():  # Most keys are ASCII text.
+            try:
+                decode_key(item)
+            except ValueError:
+                return 0
+        return _head_bytes(size) + size
+
+
+_TEXT_KEY: Final = 3
+"""The first byte of a key that is a text."""
+
+
+class Bytes(Argument):
+    """Bytes of a length from ``least`` to ``most``, or none where ``or_none``.
+
+    Keys to look up or remove are of this kind: older releases stored malformed keys, and their entries must
+    be removable.
+    """
+
+    __slots__ = ("least", "most", "or_none")
+
+    def __init__(self, name: str, least: int, most: int, *, or_none: bool = False) -> None:
+        sizes = f"{least} to {most}" if least != most else f"{most}"
+        super().__init__(name, f"{sizes} bytes{', or none' if or_none else ''}")
+        self.least: Final = least
+        self.most: Final = most
+        self.or_none: Final = or_none
+
+    def size(self, item: Any) -> int:
+        if type(item) is not bytes:
+            return 0
+        size = len(item)
+        if not self.least <= size <= self.most and not (self.or_none and size == 0):
+            return 0
+        return _head_bytes(size) + size
+
+
+class Text(Argument):
+    """Any text."""
+
+    __slots__ = ()
+
+    def __init__(self, name: str) -> None:
+        super().__init__(name, "a text")
+
+    def size(self, item: Any) -> int:
+        if type(item) is not str:
+            return 0
+        size = len(item.encode())
+        return _head_bytes(size) + size
+
+
+class Name(Text):
+    """The name of a primitive, or of a namespace, which may be empty."""
+
+    __slots__ = ("_is_namespace",)
+
+    def __init__(self, name: str, *, is_namespace: bool = False) -> None:
+        super().__init__(name)
+        self._is_namespace: Final = is_namespace
+
+    def size(self, item: Any) -> int:
+        """Like :meth:`Argument.size`, but raises :class:`Refused` with the rule that the name breaks."""
+        if type(item) is not str:
+            return 0
+        try:
+            checked = check_namespace(item) if self._is_namespace else check_full_name(item)
+        except TooLarge as too_large:
+            raise Refused(Code.TOO_LARGE, str(too_large)) from None
+        except ValueError as error:
+            raise Refused(Code.BAD_REQUEST, f"{error}: {shown(item)}") from None
+        if checked != item:
+            raise Refused(Code.BAD_REQUEST, f"the {self.name} {shown(item)} is not in NFC")
+        return super().size(item)
+
+
+# --- Operations -------------------------------------------------------------------------------------------
+
+
+class Body:
+    """The contents of an operation's body."""
+
+    NOTHING: Final = 0
+    VALUE: Final = 1
+    """One value."""
+    VALUES: Final = 2
+    """Several values, whose lengths are among the arguments."""
+    OLD_AND_NEW: Final = 3
+    """Two values; the argument ``length`` is the length of the first."""
+    COMPARED: Final = 4
+    """One value if the flag ``compares`` is set, otherwise nothing."""
+    CONFIGURATION: Final = 5
+    """The configuration of a new primitive."""
+
+
+class Space:
+    """What a command does to the free space of a disk, and to a quota of keys or bytes. Each command says it.
+    """
+
+    UNSAID: Final = 0
+    """Only queries may leave it at that. A command would be refused like one that takes space."""
+    FREES: Final = 1
+    """It removes something, or nothing is left of it. Permitted while there is no space."""
+    NEEDED: Final = 2
+    """Programs need it to go on, such as a consumer that saves its position. It may store a little, which
+    does not add up when it is repeated. Permitted while there is no space."""
+    TAKES: Final = 3
+    """It may store something new. Refused while there is no space."""
+
+
+class Operation:
+    """A command or a query.
+
+    ``arguments`` come first. The last ``optional`` of them may be left out together. Then ``each`` follow,
+    ``least`` to ``most`` times. ``space``: what the command does to free space, see :class:`Space`.
+    ``replaces``: the query that answers the entry whose value the body replaces, with the command's first
+    arguments. If there is one that is no smaller, a namespace that is full permits the command.
+    ``deferred``: the reply may be deferred, so the command cannot be part of a batch. ``by_holder``: it waits
+    on behalf of what its session holds already, so a quota of waiting calls permits it. ``compares``: the
+    flag with which a body of :data:`Body.COMPARED` has a value. ``level``: the cluster's level from which on
+    a command may be logged, because nodes of a release without it would apply it differently. ``later``:
+    arguments behind the others that may be left out, and need ``later_level``.
+    """
+
+    __slots__ = ("_flags_at", "_former", "_lengths_at", "_related", "_shortest", "arguments", "body",
+                 "body_bytes_max", "by_holder", "compares", "counts", "deferred", "each", "key_at",
+                 "key_step", "later_level", "least", "level", "most", "name", "optional", "replaces",
+                 "space")
+
+    def __init__(
+        self, name: str, *arguments: Argument, optional: int = 0, each: tuple[Argument, ...] = (),
+        least: int = 0, most: int = 0, body: int = Body.NOTHING, body_bytes_max: int = VALUE_BYTES_MAX,
+        compares: int = 0, space: int = Space.UNSAID, replaces: int = 0, deferred: bool = False,
+        by_holder: bool = False, level: int = LEVEL_MIN, later: tuple[Argument, ...] = (),
+        later_level: int = LEVEL_MIN,
+    ) -> None:
+        self._former: Final = len(arguments)
+        """The number of arguments without those that were added later."""
+        self._shortest: Final = len(arguments) - optional
+        arguments += later
+        self.counts: Final = tuple(sorted({self._shortest, self._former, len(arguments)}))
+        """How many arguments may be given, besides those that are repeated."""
+        self.name: Final = name
+        self.arguments: Final = arguments
+        self.optional: Final = optional
+        self.each: Final = each
+        self.least: Final = least
+        self.most: Final = most
+        self.body: Final = body
+        self.body_bytes_max: Final = body_bytes_max
+        self.space: Final = space
+        self.replaces: Final = replaces
+        self.deferred: Final = deferred
+        self.by_holder: Final = by_holder
+        self.level: Final = level
+        self.later_level: Final = later_level
+        self.compares: Final = compares
+        flags = [at for at, argument in enumerate(arguments) if isinstance(argument, Flags)]
+        self._flags_at: Final = flags[0] if flags else -1
+        related = [at for at, argument in enumerate(arguments)
+                   if isinstance(argument, Number) and (argument.only_with or argument.not_with)]
+        self._related: Final = tuple(related)
+        keys = [at for at, argument in enumerate((*arguments, *each)) if isinstance(argument, Key)]
+        self.key_at: Final = keys[0] if keys else -1
+        """The index of the first argument that is a key to store; below 0: there is none."""
+        self.key_step: Final = len(each) if self.key_at >= len(arguments) else 0
+        """The distance to the next key; 0: there is no other."""
+        lengths = [at for at, argument in enumerate((*arguments, *each)) if isinstance(argument, Length)]
+        self._lengths_at: Final = lengths[0] if lengths else -1
+
+    def takes_space(self, args: list[Any], body: bytes = b"") -> bool:
+        """Whether a command with these arguments and this body may store something new; without any: whether
+        one can."""
+        return self.space == Space.TAKES or self.space == Space.UNSAID
+
+    def may_wait(self, args: list[Any]) -> bool:
+        """Whether the reply may be deferred. An argument that is false tells a command not to wait."""
+        return self.deferred and not any(argument is False for argument in args)
+
+    def level_of(self, args: list[Any]) -> int:
+        """Returns the lowest level at which a command with these arguments may be logged. The arguments may
+        be invalid."""
+        if self.later_level > self.level:
+            if not self.each and len(args) > self._former:
+                return self.later_level
+            if 0 <= self._flags_at < len(args):
+                flags, described = args[self._flags_at], self.arguments[self._flags_at]
+                if isinstance(described, Flags) and type(flags) is int and flags & described.later:
+                    return self.later_level
+        return self.level
+
+    def measure(self, args: list[Any], body: bytes) -> int:
+        """Returns the size of the arguments in their shortest encoding. Raises :class:`Refused` unless
+        arguments and body match the description."""
+        arguments, count = self.arguments, len(args)
+        first = len(arguments)
+        if count != first and count != self._shortest and count != self._former:
+            if count < first or not self.each:
+                raise self._wrong_count(count)
+        elif count < first:
+            first = count
+        size = 1
+        for at in range(first):
+            argument = arguments[at]
+            part = argument.size(args[at])
+            if part == 0:
+                raise _wrong(argument, args[at])
+            size += part
+        if self.each:
+            size += self._measure_each(args)
+        if self._related and count > self._flags_at:
+            self._relate(args)
+        kind = self.body
+        if kind == Body.NOTHING:
+            if body:
+                raise Refused(Code.BAD_REQUEST, f"a body of {len(body)} bytes; expected none")
+        elif kind != Body.VALUE or not 0 < len(body) <= self.body_bytes_max:
+            self.check_body(args, body)
+        return size
+
+    def _measure_each(self, args: list[Any]) -> int:
+        """The part of :meth:`measure` for repeated arguments."""
+        each, first, count = self.each, len(self.arguments), len(args)
+        width = len(each)
+        times, rest = divmod(count - first, width)
+        if rest or times < self.least:
+            raise self._wrong_count(count)
+        if times > self.most:
+            what = " and ".join(argument.name for argument in each)
+            raise Refused(Code.TOO_LARGE, f"{times} times {what}; expected {self.most} at most")
+        size = _head_bytes(count) - 1
+        for at in range(first, count):
+            argument = each[(at - first) % width]
+            part = argument.size(args[at])
+            if part == 0:
+                raise _wrong(argument, args[at])
+            size += part
+        return size
+
+    def _relate(self, args: list[Any]) -> None:
+        """Refuses numbers that the flags make meaningless."""
+        flags: int = args[self._flags_at]
+        for at in self._related:
+            argument = self.arguments[at]
+            if not isinstance(argument, Number) or not args[at]:
+                continue
+            if argument.only_with and not flags & argument.only_with:
+                text = f"{argument.name} is {args[at]}; expected 0 without the flag {argument.only_with}"
+                raise Refused(Code.BAD_REQUEST, text)
+            if argument.not_with and flags & argument.not_with:
+                text = f"{argument.name} is {args[at]}; expected 0 with the flag {argument.not_with}"
+                raise Refused(Code.BAD_REQUEST, text)
+
+    def check_body(self, args: list[Any], body: bytes) -> None:
+        """Raises :class:`Refused` unless the body matches the description."""
+        kind, size = self.body, len(body)
+        if size > self.body_bytes_max:
+            raise Refused(Code.TOO_LARGE, f"a body of {size} bytes; expected {self.body_bytes_max} at most")
+        if kind == Body.VALUES:
+            first = len(self.arguments)
+            width = len(self.each)
+            total = sum(args[self._lengths_at :: width]) if len(args) > first else 0
+            if total != size:
+                raise Refused(Code.BAD_REQUEST, f"values of {total} bytes in a body of {size}")
+        elif kind == Body.OLD_AND_NEW:
+            length = args[self._lengths_at]
+            if length >= size:
+                text = f"length is {length}; expected less than the body's {size} bytes"
+                raise Refused(Code.BAD_REQUEST, text)
+        elif kind == Body.COMPARED:
+            compares = len(args) > self._flags_at and bool(args[self._flags_at] & self.compares)
+            if compares != bool(size):
+                expected = f"a value with the flag {self.compares}, else nothing"
+                text = f"a body of {size} bytes; expected {expected}"
+                raise Refused(Code.BAD_REQUEST, text)
+        elif not size and kind != Body.CONFIGURATION:
+            raise Refused(Code.BAD_REQUEST, "an empty body; expected a value")
+
+    def _wrong_count(self, count: int) -> Refused:
+        names = [argument.name for argument in self.arguments]
+        if self.optional:
+            left_out = names[self._shortest : self._former]
+            names[self._shortest : self._former] = [f"[{', '.join(left_out)}]"]
+        if self.each:
+            names += [*(argument.name for argument in self.each), "…"]
+        return Refused(Code.BAD_REQUEST, f"{count} arguments; expected {', '.join(names) or 'none'}")
+
+
+def _wrong(argument: Argument, item: Any) -> Refused:
+    return Refused(Code.BAD_REQUEST, f"{argument.name} is {shown(item)}; expected {argument.expected}")
+
+
+class Operations:
+    """What clients may ask of a type, by operation number, and how it may be created.
+
+    ``partitioned``: it may have partitions; otherwise all of it is in one group. ``has_capacity``: its
+    configuration may be a capacity, as u64 from 1. ``has_class``: its configuration is the name of a state
+    machine that the nodes have. Otherwise it has none. ``level`` is that of all its commands.
+
+    ``once``: the commands that make a token, a ticket or a version of the revision. All calls of a
+    transaction share one revision, so it may have only one of these for a primitive. None: all commands.
+    """
+
+    __slots__ = ("_once", "commands", "has_capacity", "has_class", "level", "partitioned", "queries",
+                 "takes_space")
+
+    def __init__(
+        self, commands: Mapping[int, Operation], queries: Mapping[int, Operation], *,
+        partitioned: bool = False, has_capacity: bool = False, has_class: bool = False,
+        level: int = LEVEL_MIN,
+        once: Collection[int] | None = None,
+    ) -> None:
+        self._once: Final = None if once is None else frozenset(once)
+        self.commands: Final = commands
+        self.queries: Final = queries
+        self.partitioned: Final = partitioned
+        self.has_capacity: Final = has_capacity
+        self.has_class: Final = has_class
+        self.level: Final = level
+        self.takes_space: Final = any(operation.takes_space([]) for operation in commands.values())
+        """Whether it can hold data. Otherwise it only coordinates programs, which may need a new one."""
+
+    def is_once(self, op: int) -> bool:
+        """Whether a transaction may have no other such command for the same primitive."""
+        return self._once is None or op in self._once
+
+
+# --- Arguments and operations that several types share ----------------------------------------------------
+
+KEY: Final = Key()
+WANTED_KEY: Final = Bytes("key", 1, ENCODED_KEY_BYTES_MAX)
+"""A key to look up or remove."""
+AFTER_KEY: Final = Bytes("after", 0, ENCODED_KEY_BYTES_MAX)
+TTL: Final = Number("ttl", 0, TTL_MS_MAX)
+INDEX: Final = Number("index", INT_MIN, INT_MAX)
+INTEGER: Final = Number("n", INT_MIN, INT_MAX)
+TOKEN: Final = Number("token")
+PAGE_BY_KEY: Final = Operation("PAGE", AFTER_KEY, Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents"))
+PAGE_BY_INDEX: Final = Operation(
+    "PAGE", Bytes("after", 8, 8, or_none=True), Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents")
+)
+CLEAR: Final = Operation("CLEAR", space=Space.FREES)
+SIZE: Final = Operation("SIZE")

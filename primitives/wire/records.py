@@ -1,0 +1,839 @@
+"""Encodes and decodes commands, queries and answers.
+
+A *record* is one request to a group; its first byte is its kind. The client encodes a command once, and the
+same bytes go into the frame, the Raft entry, every follower and every retry. A record has a fixed header,
+the arguments as one flat CBOR array of at most ``ARGUMENT_BYTES_MAX``, and the *body*: the values, which
+nodes never decode. If there are several values, the arguments have their lengths. A *batch* is several
+similar commands in one record, which saves their common header; each command is checked, applied and
+answered separately.
+
+The *data of an entry* is the level at which it was logged (1 byte, 0 below level 5), the group's log time
+in milliseconds (7 bytes) and then records, each after its length (4 bytes). An *answer* is a code (1 byte),
+a revision (8 bytes) and the result. All integers are big-endian.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import Code, TooLarge
+from quorate.primitives.wire.binary import u16_at, u32_at, u64_at
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import GROUP_SLOT, PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, BATCH_COMMANDS_MAX
+
+
+class Kind:
+    """The first byte of a record. Never renumber. Kinds from ``QUERY`` on are never logged."""
+
+    COMMAND: Final = 1
+    REGISTER: Final = 2
+    END_SESSION: Final = 3
+    EXPIRE: Final = 4
+    FIRE: Final = 5
+    MARKER: Final = 6
+    OPEN: Final = 7
+    INTERNAL: Final = 8
+    DELETE: Final = 9
+    FINISH_DELETION: Final = 10
+    CLOSE: Final = 11
+    BATCH: Final = 12
+    MOVE: Final = 13
+    COMPARE: Final = 14
+    QUERY: Final = 16
+
+
+class Read:
+    """How fresh a query's answer must be."""
+
+    LINEARIZABLE: Final = 0
+    SEQUENTIAL: Final = 1
+    CAUSAL: Final = 2
+    STALE: Final = 3
+
+
+class Type:
+    """Types that are no primitives, on the wire and in logs. Never renumber."""
+
+    SESSION: Final = 0
+    """Operations on the session itself; see :class:`SessionOp`."""
+    CATALOG: Final = 1
+    SYSTEM: Final = 2
+
+
+class SessionOp:
+    """Operations of type ``SESSION``."""
+
+    NOOP: Final = 0
+    """Uses the number of a command that was cancelled. It answers OK without a result, like many commands, so
+    the client cannot tell which of the two was applied."""
+    WITHDRAW: Final = 1
+    """``[number]``: withdraws that deferred command, or releases what it was granted."""
+    CANCEL: Final = 2
+    """Like ``NOOP``, but the client learns the outcome. BAD_REQUEST with a revision means that the cancelled
+    command took no effect. Otherwise the answer is that of the command, which was applied first.
+
+    Older releases do not know this operation and answer BAD_REQUEST, too. Keep that answer."""
+    JOIN: Final = 3
+    """``[incarnation]``, with sequence 0: the command's registration takes over the client's row in a slot
+    that has moved, or begins one. See ``host/joining.py``."""
+    ATTEND: Final = 4
+    """``[]``: the reply, UNKNOWN_PRIMITIVE, is deferred until the deletion of the command's partition begins.
+    From level 8 on, like the next one."""
+    LET_GO: Final = 5
+    """``[]``: ends the session's holds in the command's partition, if its deletion waits for them. CONDITION:
+    some may be left, so send it again."""
+
+
+WAITED: Final = b"\x01"
+"""From level 8 on, the result of UNKNOWN_PRIMITIVE for a command that waited while its primitive was deleted.
+"""
+
+
+class MoveStep:
+    """The steps by which slots move from a *source* group to a *target* group. Never renumber.
+
+    The answer of each is OK or CONDITION, which means that it changed nothing. The result of those for the
+    target is a :class:`MoveProgress`. Every step may be repeated.
+    """
+
+    STAGE: Final = 1
+    """To the target: takes chunk ``number`` of the rows, with a body of ``host.export.SlotExport``. Chunk 0
+    of a higher attempt discards what earlier ones staged. A chunk that was taken before is OK. CONDITION: the
+    attempt is refused or outdated, an earlier chunk is missing, the move is activated, or the group owns one
+    of the slots."""
+    FREEZE: Final = 2
+    """To the source: no command, query, timer or end of a session touches the slots from here on. The body
+    names them with their epochs; see :func:`encode_slots`. CONDITION: the group does not own them all at
+    these epochs, or another move or a higher attempt has frozen one."""
+    ACTIVATE: Final = 3
+    """To the target: it owns the slots from here on, if ``attempt``, the count of chunks in ``number`` and
+    their hash match. The body is from ``SlotExport``, too. CONDITION: they do not match, or the attempt is
+    refused."""
+    REFUSE: Final = 4
+    """To the target: no attempt up to this one can activate any more, and what they staged is discarded.
+    CONDITION: the move is activated."""
+    THAW: Final = 5
+    """To the source, after REFUSE was OK: it serves the slots again. CONDITION: another attempt has frozen
+    them."""
+    RELEASE: Final = 6
+    """To the source, after the shard map with the move is published: it drops the slots. ``number`` is the
+    version of that map."""
+
+
+COMMAND_HEADER: Final = struct.Struct(">B16sQHIQQHQHBBHH")
+_COMMAND_HEAD: Final = struct.Struct(COMMAND_HEADER.format[:8])
+"""The part that a session's commands in a slot share: kind, session, number, slot and epoch."""
+_COMMAND_REST: Final = struct.Struct(f">{COMMAND_HEADER.format[8:]}")
+COMMAND_HEADER_BYTES: Final = COMMAND_HEADER.size
+TYPE_AT: Final = 59
+"""The offset of the type in a command or a batch. The operation follows."""
+_EXCEPTION_COUNT_AT: Final = 61
+_LAST_FIELD_AT: Final = 63
+"""More offsets. The last field is the length of a command's arguments, or a batch's number of commands."""
+QUERY_HEADER: Final = struct.Struct(">BHIHQHBBBQH")
+QUERY_HEADER_BYTES: Final = QUERY_HEADER.size
+_READ_AT: Final = struct.calcsize(">BHIHQHBB")
+"""The offset of a query's read level."""
+REGISTER_RECORD: Final = struct.Struct(">B16sII")
+SESSION_RECORD: Final = struct.Struct(">B16sQ")
+FIRE_RECORD: Final = struct.Struct(">BH")
+OPEN_HEADER: Final = struct.Struct(">BHHQHBQ")
+DELETE_RECORD: Final = struct.Struct(">BHHQH")
+FINISH_DELETION_RECORD: Final = struct.Struct(">BHQ")
+INTERNAL_HEADER: Final = struct.Struct(">BBBH")
+MOVE_HEADER: Final = struct.Struct(">BBQQQ")
+COMPARE_HEADER: Final = struct.Struct(">BHHQHQ")
+_SLOT: Final = struct.Struct(">HI")
+"""A slot and its epoch."""
+_MOVE_PROGRESS: Final = struct.Struct(">BQQ")
+ANSWER_HEADER: Final = struct.Struct(">BQ")
+U16: Final = struct.Struct(">H")
+U32: Final = struct.Struct(">I")
+U64: Final = struct.Struct(">Q")
+_LOG_TIME_BITS: Final = 56
+_LOG_TIME_MASK: Final = (1 << _LOG_TIME_BITS) - 1
+_FIRST_RECORD: Final = U64.size + U32.size
+"""The offset of an entry's first record."""
+_FIRST_STEP: Final = _FIRST_RECORD + 1
+"""The offset of the step, if that record is a move."""
+_REPLACING: Final = (MoveStep.ACTIVATE, MoveStep.RELEASE)
+_BATCH_KIND: Final = bytes((Kind.BATCH,))
+_SIZES: Final = tuple(struct.Struct(f">{count}H{count}I") for count in range(BATCH_COMMANDS_MAX + 1))
+"""By the number of commands: the lengths of a batch's arguments and bodies."""
+
+
+class Command(NamedTuple):
+    """A numbered command of a session. ``acknowledged`` and ``exceptions`` let the group drop stored
+    answers."""
+
+    session_id: bytes
+    number: int
+    slot: SlotId
+    epoch: int
+    sequence: int
+    acknowledged: int
+    """The client has received all answers up to this sequence, except those of ``exceptions``."""
+    primitive: PrimitiveId
+    partition: int
+    type: int
+    op: int
+    exceptions: tuple[int, ...]
+    args: list[Any]
+    body: bytes
+
+
+class CommandBatch(NamedTuple):
+    """Commands of a session with consecutive numbers, for the same operation on the same partition.
+
+    None of them may have a deferred reply, so all are answered together. The answer has the code
+    ``Code.BATCH``, the number of answers in place of the revision, and each answer after its length (4
+    bytes). If all are OK without a result and this record applied them, it may have the code
+    ``Code.BATCH_OK`` instead, with the revision of the first (8 bytes). An error that concerns the whole
+    batch, such as ``SESSION_LOST``, is a single answer and stands for all.
+    """
+
+    session_id: bytes
+    number: int
+    slot: SlotId
+    epoch: int
+    sequence: int
+    """Of the first command."""
+    acknowledged: int
+    primitive: PrimitiveId
+    partition: int
+    type: int
+    op: int
+    exceptions: tuple[int, ...]
+    args: list[list[Any]]
+    bodies: list[bytes]
+
+
+class Query(NamedTuple):
+    """A read-only request. Depending on ``read``, ``bound`` is a minimum revision or a maximum age in ms."""
+
+    slot: SlotId
+    epoch: int
+    primitive: PrimitiveId
+    partition: int
+    type: int
+    op: int
+    read: int
+    bound: int
+    args: list[Any]
+    body: bytes
+
+
+FOLLOWS_MOVES: Final = 1 << 31
+"""Set in ``Register.count`` by clients that go on in the new group when a slot moves."""
+LETS_GO: Final = 1 << 30
+"""Set there by clients that send ``SessionOp.ATTEND`` and ``LET_GO``. Any other client lets go of what it
+holds in a pinned primitive by deleting it."""
+
+
+class Register(NamedTuple):
+    """Registers a session with a group. The revision of the answer is the session's number there."""
+
+    session_id: bytes
+    count: int  # type: ignore[assignment]  # hides tuple.count, which records do not need
+    timeout_ms: int
+
+
+class EndSession(NamedTuple):
+    """The client ends its session.
+
+    With a ``slot``, it ends the registration for which the client uses ``number`` in that slot, which came
+    with the slot from another group. Only clusters of level 2 know this form."""
+
+    session_id: bytes
+    number: int
+    slot: int = GROUP_SLOT
+
+
+class Expire(NamedTuple):
+    """The leader ends a session whose client sent no keepalive for the session timeout."""
+
+    session_id: bytes
+    number: int
+
+
+class Close(NamedTuple):
+    """An administrator ends a session: leaders no longer renew its lease, so that it expires. Until then, the
+    client cannot register again under the same count, which would renew the lease."""
+
+    session_id: bytes
+    number: int
+
+
+FIXED_REVISIONS: Final = 1 << 15
+"""Set in ``Fire.count`` by leaders of groups with machines of users. The record then uses ``count``
+revisions, however many timers fire, and fires those of such machines last. So a machine whose replicas arm
+different timers does not change the revisions of others."""
+
+
+class Fire(NamedTuple):
+    """Fires at most ``count`` timers due at the entry's log time, in order of (deadline, creation)."""
+
+    count: int  # type: ignore[assignment]  # hides tuple.count, which records do not need
+    served_ms: int = -1
+    """For how long the leader has served without an outage; see ``lease_grace.py``. Below level 9 it is -1,
+    and not in the record."""
+
+
+class Marker(NamedTuple):
+    """Every replica hashes its state at this record, so that the hashes can be compared."""
+
+    nonce: bytes
+
+
+class Compare(NamedTuple):
+    """The digests of a user's machine at one checkpoint, by the names of the nodes that took them. Each
+    replica compares a single digest with its own. If the record has several that differ, the machine stops.
+    Only clusters of level 3 have such machines."""
+
+    slot: SlotId
+    primitive: PrimitiveId
+    partition: int
+    at_ms: int
+    """The log time of the checkpoint."""
+    digests: list[tuple[str, bytes]]
+
+
+class Open(NamedTuple):
+    """Creates a partition of a primitive whose name belongs to another slot."""
+
+    slot: SlotId
+    primitive: PrimitiveId
+    partition: int
+    type: int
+    asked: Revision
+    """The revision of this group when it asked the name's slot."""
+    config: bytes
+
+
+class Delete(NamedTuple):
+    """Deletes a partition of a primitive. It can never be created again."""
+
+    slot: SlotId
+    primitive: PrimitiveId
+    partition: int
+
+
+class FinishDeletion(NamedTuple):
+    """All partitions of the primitive that was created in ``slot`` at ``revision`` are deleted."""
+
+    slot: SlotId
+    revision: Revision
+    highest: Revision = Revision(0)  # an int
+    """The highest revision that a partition's group had when it was deleted; 0 below level 6."""
+
+
+class Internal(NamedTuple):
+    """An idempotent operation of a node itself on a state machine of the group, without a session."""
+
+    type: int
+    op: int
+    args: list[Any]
+    body: bytes
+
+
+class Move(NamedTuple):
+    """A step of moving slots between groups; see :class:`MoveStep`. It is the only record of its entry."""
+
+    step: int
+    move: int
+    """The id of the move, which group 0 gave it."""
+    attempt: int
+    """Grows with each new try, and with the term of the source's leader."""
+    number: int
+    body: bytes
+
+
+class MoveState:
+    """The states of a move in its target group. Never renumber."""
+
+    UNKNOWN: Final = 0
+    STAGING: Final = 1
+    ACTIVATED: Final = 2
+    REFUSED: Final = 3
+
+
+class MoveProgress(NamedTuple):
+    """What the target group knows of a move."""
+
+    state: int
+    """One of :class:`MoveState`."""
+    attempt: int
+    """The attempt that is staged or activated, or the highest one that was refused."""
+    chunks: int
+    """The number of its chunks that were taken."""
+
+
+Record = (
+    Command | CommandBatch | Register | EndSession | Expire | Fire | Marker | Open | Internal | Delete
+    | FinishDeletion | Close | Move | Compare
+)
+
+
+_PRIMITIVES_KEPT_MAX: Final = 4096
+_primitives: Final[dict[bytes, PrimitiveId]] = {}
+"""Ids by their bytes. Records of the same primitive share one object, which is quick to compare."""
+
+
+def _primitive_id(data: bytes) -> PrimitiveId:
+    found = _primitives.get(data)
+    if found is None:
+        if len(_primitives) >= _PRIMITIVES_KEPT_MAX:
+            _primitives.clear()
+        found = _primitives[data] = PrimitiveId.from_bytes(data)
+    return found
+
+
+class BadRecord(ValueError):
+    """Not a valid record. From a client this is a bad request, from the log it means damage."""
+
+
+def _pack_arguments(args: list[Any]) -> bytes:
+    data = pack(args)
+    if len(data) > ARGUMENT_BYTES_MAX:
+        raise TooLarge(f"arguments of {len(data)} bytes; at most {ARGUMENT_BYTES_MAX} are allowed")
+    return data
+
+
+def command_head(session_id: bytes, number: int, slot: int, epoch: int) -> bytes:
+    """Encodes what a session's commands in a slot share; see ``_COMMAND_HEAD``."""
+    return _COMMAND_HEAD.pack(Kind.COMMAND, session_id, number, slot, epoch)
+
+
+def join_command(
+    head: bytes, sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
+    exceptions: tuple[int, ...], args: bytes, body: bytes,
+) -> bytes:
+    """Encodes a command from encoded arguments of at most ``ARGUMENT_BYTES_MAX`` and a ``head`` of
+    :func:`command_head`."""
+    rest = _rest(sequence, acknowledged, primitive, partition, type, op, exceptions, len(args))
+    return b"".join((head, rest, args, body))
+
+
+def _rest(
+    sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
+    exceptions: tuple[int, ...], last: int,
+) -> bytes:
+    """Encodes the rest of a header and the exceptions; ``last`` is the last field."""
+    rest = _COMMAND_REST.pack(
+        sequence, acknowledged, primitive[0], primitive[1], partition, type, op, len(exceptions), last
+    )
+    return rest + struct.pack(f">{len(exceptions)}Q", *exceptions) if exceptions else rest
+
+
+def join_batch(
+    head: bytes, sequence: int, acknowledged: int, primitive: PrimitiveId, partition: int, type: int, op: int,
+    exceptions: tuple[int, ...], args: list[bytes], bodies: list[bytes],
+) -> bytes:
+    """Encodes a batch of up to ``BATCH_COMMANDS_MAX`` commands, like :func:`join_command`."""
+    count = len(args)
+    rest = _rest(sequence, acknowledged, primitive, partition, type, op, exceptions, count)
+    sizes = [len(part) for part in args]
+    for body in bodies:
+        sizes.append(len(body))
+    return b"".join((_BATCH_KIND, head[1:], rest, _SIZES[count].pack(*sizes), *args, *bodies))
+
+
+def join_query(
+    slot: int, epoch: int, primitive: PrimitiveId, partition: int, type: int, op: int, read: int, bound: int,
+    args: bytes, body: bytes,
+) -> bytes:
+    """Encodes a query from encoded arguments of at most ``ARGUMENT_BYTES_MAX``."""
+    return query_header(slot, epoch, primitive, partition, type, op, read, bound, len(args)) + args + body
+
+
+def query_header(
+    slot: int, epoch: int, primitive: PrimitiveId, partition: int, type: int, op: int, read: int, bound: int,
+    args_bytes: int,
+) -> bytes:
+    """Encodes what a query has in front of its arguments."""
+    return QUERY_HEADER.pack(
+        Kind.QUERY, slot, epoch, primitive[0], primitive[1], partition, type, op, read, bound, args_bytes
+    )
+
+
+def encode_command(command: Command) -> bytes:
+    """Encodes a command. Raises ``TooLarge`` if its arguments exceed ``ARGUMENT_BYTES_MAX``."""
+    head = command_head(*command[:4])
+    return join_command(head, *command[4:-2], _pack_arguments(command.args), command.body)
+
+
+def encode_batch(batch: CommandBatch) -> bytes:
+    """Encodes a batch. Raises ``TooLarge`` if the arguments of a command exceed ``ARGUMENT_BYTES_MAX``."""
+    args = [_pack_arguments(part) for part in batch.args]
+    return join_batch(command_head(*batch[:4]), *batch[4:-2], args, batch.bodies)
+
+
+def encode_query(query: Query) -> bytes:
+    """Encodes a query. Raises ``TooLarge`` if its arguments exceed ``ARGUMENT_BYTES_MAX``."""
+    return join_query(*query[:-2], _pack_arguments(query.args), query.body)
+
+
+def is_follower_read(data: bytes) -> bool:
+    """Returns whether a record is a query that any replica may answer."""
+    return len(data) > _READ_AT and data[0] == Kind.QUERY and data[_READ_AT] != Read.LINEARIZABLE
+
+
+def encode_register(record: Register) -> bytes:
+    """Encodes a registration."""
+    return REGISTER_RECORD.pack(Kind.REGISTER, record.session_id, record.count, record.timeout_ms)
+
+
+def encode_end_session(record: EndSession) -> bytes:
+    """Encodes the end of a session by its client."""
+    data = SESSION_RECORD.pack(Kind.END_SESSION, record.session_id, record.number)
+    return data if record.slot == GROUP_SLOT else data + U16.pack(record.slot)
+
+
+def encode_expire(record: Expire) -> bytes:
+    """Encodes the end of a session whose client is silent."""
+    return SESSION_RECORD.pack(Kind.EXPIRE, record.session_id, record.number)
+
+
+def encode_close(record: Close) -> bytes:
+    """Encodes the end of a session by an administrator."""
+    return SESSION_RECORD.pack(Kind.CLOSE, record.session_id, record.number)
+
+
+def encode_fire(record: Fire) -> bytes:
+    """Encodes the record that fires due timers."""
+    data = FIRE_RECORD.pack(Kind.FIRE, record.count)
+    return data if record.served_ms < 0 else data + U64.pack(record.served_ms)
+
+
+def encode_marker(record: Marker) -> bytes:
+    """Encodes the record at which replicas hash their state."""
+    return bytes((Kind.MARKER,)) + record.nonce
+
+
+def encode_open(record: Open) -> bytes:
+    """Encodes the creation of a partition."""
+    header = OPEN_HEADER.pack(
+        Kind.OPEN, record.slot, record.primitive[0], record.primitive[1], record.partition, record.type,
+        record.asked,
+    )
+    return header + record.config
+
+
+def encode_delete(record: Delete) -> bytes:
+    """Encodes the deletion of a partition."""
+    primitive = record.primitive
+    return DELETE_RECORD.pack(Kind.DELETE, record.slot, primitive[0], primitive[1], record.partition)
+
+
+def encode_finish_deletion(record: FinishDeletion) -> bytes:
+    """Encodes the end of a deletion."""
+    data = FINISH_DELETION_RECORD.pack(Kind.FINISH_DELETION, record.slot, record.revision)
+    return data + U64.pack(record.highest) if record.highest else data
+
+
+def encode_internal(record: Internal) -> bytes:
+    """Encodes an operation of a node itself. Raises ``TooLarge`` like :func:`encode_command`."""
+    args = _pack_arguments(record.args)
+    header = INTERNAL_HEADER.pack(Kind.INTERNAL, record.type, record.op, len(args))
+    return b"".join((header, args, record.body))
+
+
+def encode_compare(record: Compare) -> bytes:
+    """Encodes digests of a user's machine."""
+    primitive = record.primitive
+    header = COMPARE_HEADER.pack(
+        Kind.COMPARE, record.slot, primitive[0], primitive[1], record.partition, record.at_ms
+    )
+    return header + pack([[name, digest] for name, digest in record.digests])
+
+
+def encode_move(record: Move) -> bytes:
+    """Encodes a step of a move."""
+    return MOVE_HEADER.pack(Kind.MOVE, *record[:4]) + record.body
+
+
+def encode_slots(slots: Mapping[int, int]) -> bytes:
+    """Encodes slots with their epochs, as the body of ``MoveStep.FREEZE``."""
+    return b"".join([_SLOT.pack(slot, epoch) for slot, epoch in slots.items()])
+
+
+def decode_slots(data: bytes) -> dict[int, int]:
+    """Decodes what :func:`encode_slots` returned. Raises ``struct.error`` if it is cut short."""
+    return dict(_SLOT.iter_unpack(data))
+
+
+def encode_progress(progress: MoveProgress) -> bytes:
+    """Encodes the result of a step for a target group."""
+    return _MOVE_PROGRESS.pack(*progress)
+
+
+def decode_progress(data: bytes) -> MoveProgress:
+    """Decodes what :func:`encode_progress` returned. Raises ``struct.error`` for anything else."""
+    return MoveProgress(*_MOVE_PROGRESS.unpack(data))
+
+
+def decode_command(data: bytes) -> Command:
+    """Decodes a command. Raises :class:`BadRecord`."""
+    at = _arguments_at(data, "a command")
+    args_bytes = u16_at(data, _LAST_FIELD_AT)
+    end = at + args_bytes
+    try:
+        if args_bytes > ARGUMENT_BYTES_MAX or end > len(data):
+            raise BadRecord("arguments too large, or shorter than the header says")
+        args = unpack(data[at:end])
+    except ValueError as error:
+        raise BadRecord(f"not a command: {error}") from error
+    command: Command = _with_header(Command, data, at, args, data[end:])
+    return command
+
+
+def decode_batch(data: bytes) -> CommandBatch:
+    """Decodes a batch. Raises :class:`BadRecord`."""
+    sizes_at = _arguments_at(data, "a batch")
+    count = u16_at(data, _LAST_FIELD_AT)
+    if not 0 < count <= BATCH_COMMANDS_MAX:
+        raise BadRecord(f"not a batch: a batch of {count} commands; 1 to {BATCH_COMMANDS_MAX} are taken")
+    if data[TYPE_AT] <= Type.SYSTEM:
+        raise BadRecord(f"not a batch: a batch for type {data[TYPE_AT]}, whose commands come one by one")
+    lengths_at = sizes_at + 2 * count
+    at = end = lengths_at + 4 * count
+    if at > len(data):
+        raise BadRecord("a batch cut short")
+    for index in range(count):
+        end += u16_at(data, sizes_at + 2 * index) + u32_at(data, lengths_at + 4 * index)
+    if end != len(data):
+        raise BadRecord("not a batch: a batch whose length is not its own")
+    args: list[list[Any]] = []
+    try:
+        for index in range(count):
+            size = u16_at(data, sizes_at + 2 * index)
+            if size > ARGUMENT_BYTES_MAX:
+                raise BadRecord("arguments too large")
+            args.append(unpack(data[at : at + size]))
+            at += size
+    except ValueError as error:
+        raise BadRecord(f"not a batch: {error}") from error
+    bodies: list[bytes] = []
+    for index in range(count):
+        size = u32_at(data, lengths_at + 4 * index)
+        bodies.append(data[at : at + size])
+        at += size
+    batch: CommandBatch = _with_header(CommandBatch, data, sizes_at, args, bodies)
+    return batch
+
+
+def _arguments_at(data: bytes, what: str) -> int:
+    """Where the header and the exceptions of a command or a batch end. Raises :class:`BadRecord`."""
+    if len(data) >= COMMAND_HEADER_BYTES:
+        at = COMMAND_HEADER_BYTES + 8 * u16_at(data, _EXCEPTION_COUNT_AT)
+        if at <= len(data):
+            return at
+    raise BadRecord(f"{what} cut short")
+
+
+def _with_header(kind: Any, data: bytes, end: int, args: object, body: object) -> Any:
+    """Makes a command or a batch. The offsets are those of ``COMMAND_HEADER``; its exceptions end at
+    ``end``."""
+    exceptions: tuple[int, ...] = ()
+    if end > COMMAND_HEADER_BYTES:
+        exceptions = tuple([u64_at(data, at) for at in range(COMMAND_HEADER_BYTES, end, 8)])
+    return tuple.__new__(kind, (
+        data[1:17], u64_at(data, 17), u16_at(data, 25), u32_at(data, 27), u64_at(data, 31), u64_at(data, 39),
+        _primitive_id(data[47:57]), u16_at(data, 57), data[TYPE_AT], data[TYPE_AT + 1], exceptions, args,
+        body,
+    ))
+
+
+def decode_query(data: bytes) -> Query:
+    """Decodes a query. The offsets are those of ``QUERY_HEADER``. Raises :class:`BadRecord`."""
+    if len(data) < QUERY_HEADER_BYTES:
+        raise BadRecord("a query cut short")
+    args_bytes = u16_at(data, 30)
+    end = QUERY_HEADER_BYTES + args_bytes
+    try:
+        if args_bytes > ARGUMENT_BYTES_MAX or end > len(data):
+            raise BadRecord("arguments too large, or shorter than the header says")
+        args = unpack(data[QUERY_HEADER_BYTES:end])
+    except ValueError as error:
+        raise BadRecord(f"not a query: {error}") from error
+    return tuple.__new__(Query, (
+        u16_at(data, 1), u32_at(data, 3), _primitive_id(data[7:17]), u16_at(data, 17), data[19], data[20],
+        data[_READ_AT], u64_at(data, 22), args, data[end:],
+    ))
+
+
+def decode_record(data: bytes) -> Record:
+    """Decodes any record that may be in a log. Raises :class:`BadRecord`."""
+    kind = data[0] if data else 0
+    if kind == Kind.COMMAND:
+        return decode_command(data)
+    if kind == Kind.BATCH:
+        return decode_batch(data)
+    try:
+        return _DECODERS[kind](data)
+    except KeyError:
+        raise BadRecord(f"a record of unknown kind {kind}") from None
+    except struct.error:
+        raise BadRecord(f"a record of kind {kind} cut short, or too long") from None
+    except ValueError as error:
+        raise BadRecord(f"not a record of kind {kind}: {error}") from error
+
+
+def _decode_fire(data: bytes) -> Fire:
+    _, count = FIRE_RECORD.unpack_from(data)
+    if len(data) == FIRE_RECORD.size:
+        return Fire(count)
+    return Fire(count, *U64.unpack(data[FIRE_RECORD.size :]))
+
+
+def _decode_open(data: bytes) -> Open:
+    _, slot, pslot, prevision, partition, type_, asked = OPEN_HEADER.unpack_from(data)
+    return Open(slot, PrimitiveId(pslot, prevision), partition, type_, asked, data[OPEN_HEADER.size :])
+
+
+def _decode_internal(data: bytes) -> Internal:
+    _, type_, op, args_bytes = INTERNAL_HEADER.unpack_from(data)
+    at = INTERNAL_HEADER.size
+    return Internal(type_, op, unpack(data[at : at + args_bytes]), data[at + args_bytes :])
+
+
+def _decode_delete(data: bytes) -> Delete:
+    _, slot, pslot, prevision, partition = DELETE_RECORD.unpack(data)
+    return Delete(slot, PrimitiveId(pslot, prevision), partition)
+
+
+def _decode_finish_deletion(data: bytes) -> FinishDeletion:
+    _, slot, revision = FINISH_DELETION_RECORD.unpack_from(data)
+    if len(data) == FINISH_DELETION_RECORD.size:
+        return FinishDeletion(slot, revision)
+    return FinishDeletion(slot, revision, *U64.unpack(data[FINISH_DELETION_RECORD.size :]))
+
+
+def _decode_end_session(data: bytes) -> EndSession:
+    _, session_id, number = SESSION_RECORD.unpack_from(data)
+    if len(data) == SESSION_RECORD.size:
+        return EndSession(session_id, number)
+    return EndSession(session_id, number, *U16.unpack(data[SESSION_RECORD.size :]))
+
+
+def _decode_move(data: bytes) -> Move:
+    _, step, move, attempt, number = MOVE_HEADER.unpack_from(data)
+    return Move(step, move, attempt, number, data[MOVE_HEADER.size :])
+
+
+def _decode_compare(data: bytes) -> Compare:
+    _, slot, pslot, prevision, partition, at_ms = COMPARE_HEADER.unpack_from(data)
+    digests: list[tuple[str, bytes]] = []
+    for pair in unpack(data[COMPARE_HEADER.size :]):
+        if type(pair) is not list or [type(part) for part in pair] != [str, bytes]:
+            raise ValueError("malformed digests")
+        digests.append((pair[0], pair[1]))
+    return Compare(slot, PrimitiveId(pslot, prevision), partition, at_ms, digests)
+
+
+_DECODERS: Final[dict[int, Callable[[bytes], Record]]] = {
+    Kind.REGISTER: lambda data: Register(*REGISTER_RECORD.unpack(data)[1:]),
+    Kind.END_SESSION: _decode_end_session,
+    Kind.EXPIRE: lambda data: Expire(*SESSION_RECORD.unpack(data)[1:]),
+    Kind.CLOSE: lambda data: Close(*SESSION_RECORD.unpack(data)[1:]),
+    Kind.FIRE: _decode_fire,
+    Kind.MARKER: lambda data: Marker(data[1:]),
+    Kind.OPEN: _decode_open,
+    Kind.INTERNAL: _decode_internal,
+    Kind.DELETE: _decode_delete,
+    Kind.FINISH_DELETION: _decode_finish_deletion,
+    Kind.MOVE: _decode_move,
+    Kind.COMPARE: _decode_compare,
+}
+
+
+def encode_answer(code: int, revision: int, result: bytes = b"") -> bytes:
+    """Encodes an answer, as it is stored and sent."""
+    return ANSWER_HEADER.pack(code, revision) + result
+
+
+def encode_batch_ok(count: int, revision: int) -> bytes:
+    """Encodes the answer of a batch whose ``count`` commands are all OK without a result. The first one has
+    ``revision``, the others the following ones."""
+    return ANSWER_HEADER.pack(Code.BATCH_OK, count) + U64.pack(revision)
+
+
+def encode_batch_answer(answers: list[bytes]) -> bytes:
+    """Encodes the answer of a batch from the answers of its commands."""
+    parts = [ANSWER_HEADER.pack(Code.BATCH, len(answers))]
+    for answer in answers:
+        parts.append(len(answer).to_bytes(4, "big"))
+        parts.append(answer)
+    return b"".join(parts)
+
+
+def count_answers(answer: bytes) -> int:
+    """Returns the number of commands that an answer is for."""
+    return u64_at(answer, 1) if answer[0] in (Code.BATCH, Code.BATCH_OK) else 1
+
+
+class Answer(NamedTuple):
+    """A decoded answer."""
+
+    code: int
+    revision: Revision
+    result: bytes
+
+
+def decode_answer(data: bytes) -> Answer:
+    """Decodes an answer. Raises ``struct.error`` if it is too short."""
+    code, revision = ANSWER_HEADER.unpack_from(data)
+    return Answer(code, revision, data[ANSWER_HEADER.size :])
+
+
+def encode_entry(log_time_ms: int, records: Iterable[bytes], level: int = 0) -> bytes:
+    """Encodes the data of a Raft entry from encoded records. ``level``: see ``host/levels.py``."""
+    parts = [U64.pack(level << _LOG_TIME_BITS | log_time_ms)]
+    for record in records:
+        parts.append(len(record).to_bytes(4, "big"))
+        parts.append(record)
+    return b"".join(parts)
+
+
+def level_of_entry(data: bytes) -> int:
+    """Returns the level at which an entry with this data was logged, or 0 if it carries none."""
+    return data[0]
+
+
+def time_of_entry(data: bytes) -> int:
+    """Returns the log time in ms of an entry with this data. Raises ``struct.error`` if it is too short."""
+    if len(data) < 8:
+        raise struct.error(f"the data of an entry has {len(data)} bytes, too few for its time")
+    return u64_at(data, 0) & _LOG_TIME_MASK
+
+
+def is_move(data: bytes) -> bool:
+    """Returns whether an entry with this data is a step of moving slots."""
+    return len(data) > _FIRST_STEP and data[_FIRST_RECORD] == Kind.MOVE
+
+
+def wants_flush(data: bytes) -> bool:
+    """Returns whether all state must be written before an entry with this data is applied: it activates or
+    releases slots, which replaces their rows in the store."""
+    return len(data) > _FIRST_STEP and data[_FIRST_RECORD] == Kind.MOVE and data[_FIRST_STEP] in _REPLACING
+
+
+def decode_entry(data: bytes) -> tuple[int, Sequence[bytes]]:
+    """Returns the log time in ms and the encoded records of an entry. Raises :class:`BadRecord`."""
+    try:
+        log_time_ms = time_of_entry(data)
+        at, end = 8, len(data)
+        records: list[bytes] = []
+        while at < end:
+            size = u32_at(data, at)
+            at += 4
+            if at + size > end:
+                raise BadRecord("a record runs beyond its entry")
+            records.append(data[at : at + size])
+            at += size
+    except (struct.error, IndexError) as error:
+        raise BadRecord(f"not an entry's data: {error}") from error
+    return log_time_ms, records

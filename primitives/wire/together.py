@@ -1,0 +1,49 @@
+"""Names that lie together: the primitives of one key share a slot, so a transaction can change them all.
+
+The cluster knows such a primitive by its *full name*: the key, ``SEPARATOR`` and its own name. No other name
+has a control character, so no name from before level 7 is taken for one.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.wire.codec import check_name
+from quorate.primitives.wire.limits import NAME_BYTES_MAX
+
+SEPARATOR: Final = "\x1f"
+"""ASCII's unit separator."""
+KEY: Final = "key of names that lie together"
+"""What messages call the key."""
+
+
+def full_name(key: str | None, name: str) -> str:
+    """Returns the name by which the cluster knows ``name`` among those of ``key``; without a key, ``name``.
+    Raises like ``codec.check_name``."""
+    if key is None:
+        return check_full_name(name)
+    joined = f"{check_name(key, KEY)}{SEPARATOR}{check_name(name)}"
+    size = len(joined.encode())
+    if size > NAME_BYTES_MAX:
+        raise TooLarge(f"a key and a name of {size - 1} bytes; at most {NAME_BYTES_MAX - 1} are allowed")
+    return joined
+
+
+def split_name(name: str) -> tuple[str | None, str]:
+    """Returns the key, or None if there is none, and the primitive's own name."""
+    key, separator, own = name.partition(SEPARATOR)
+    return (key, own) if separator else (None, name)
+
+
+def check_full_name(name: str) -> str:
+    """Like ``codec.check_name``, for the name of a primitive, which may have a key."""
+    if type(name) is not str or SEPARATOR not in name:
+        return check_name(name)
+    return full_name(*split_name(name))
+
+
+def shown_name(name: str) -> str:
+    """A full name in a message."""
+    key, own = split_name(name)
+    return repr(own) if key is None else f"{own!r} of {key!r}"

@@ -1,0 +1,162 @@
+"""Encodes and decodes transactions: calls to several primitives of one slot, which are one command.
+
+The command's body has a *part* for each call: a header, the encoded arguments and the body. Its answer is
+``APPLIED`` and an outcome for each call, or CONDITION with the failure of one.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.ids import PrimitiveId, Revision
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, ENVELOPE_BYTES_MAX, REQUEST_BYTES_MAX
+from quorate.primitives.wire.operations import Operation, Operations
+from quorate.primitives.wire.records import BadRecord, Command
+
+CALLS_MAX: Final = 64
+"""The calls of one transaction."""
+APPLIED: Final = b"\xff"
+"""Begins the answer of a transaction that took effect. No other answer of a catalog begins with it."""
+FAILURE: Final = struct.Struct(">BB")
+"""Begins the answer of one that did not: the index of the call that failed, and its code. Its result follows.
+"""
+RUNS_A_CLASS: Final = (
+    "it runs a class of yours: if that gave different results on two nodes, the other primitives would "
+    "differ, too, and the cluster could not just stop the machine"
+)
+_PART: Final = struct.Struct(">QBBBHI")
+_OUTCOME: Final = struct.Struct(">QBI")
+
+
+class PartKind:
+    """What a call of a transaction is. Never renumber."""
+
+    COMMAND: Final = 0
+    QUERY: Final = 1
+    GRANT: Final = 2
+    """A command whose result is released if the client withdraws the transaction."""
+
+
+class Part(NamedTuple):
+    """A call of a transaction."""
+
+    created: int
+    """The revision at which its primitive was created: with the transaction's slot, its id."""
+    type: int
+    op: int
+    kind: int
+    args: list[Any]
+    body: bytes
+
+
+class Outcome(NamedTuple):
+    """What a call of a transaction that took effect has answered."""
+
+    granted_by: int
+    """For a call of the kind ``GRANT``: :attr:`Part.created`. Otherwise 0."""
+    code: int
+    result: bytes
+
+
+def encode_parts(parts: Sequence[Part]) -> bytes:
+    """Encodes the body of a transaction. Raises TooLarge."""
+    pieces: list[bytes] = []
+    arguments = 0
+    for part in parts:
+        args = pack(part.args)
+        arguments += len(args)
+        if len(args) > ARGUMENT_BYTES_MAX or arguments > ENVELOPE_BYTES_MAX:
+            raise TooLarge(f"keys and other arguments of {arguments} bytes: make the transaction smaller")
+        head = _PART.pack(part.created, part.type, part.op, part.kind, len(args), len(part.body))
+        pieces += (head, args, part.body)
+    body = b"".join(pieces)
+    if len(body) > REQUEST_BYTES_MAX:
+        raise TooLarge(f"a transaction of {len(body)} bytes; at most {REQUEST_BYTES_MAX} are allowed")
+    return body
+
+
+def decode_parts(body: bytes) -> list[Part]:
+    """Decodes the body of a transaction. Raises BadRecord."""
+    parts: list[Part] = []
+    at = arguments = 0
+    while at < len(body):
+        if len(parts) == CALLS_MAX:
+            raise BadRecord(f"more than {CALLS_MAX} calls")
+        args_at = at + _PART.size
+        if args_at > len(body):
+            raise BadRecord(f"call {len(parts) + 1} is cut short")
+        created, type_, op, kind, args_bytes, body_bytes = _PART.unpack_from(body, at)
+        body_at = args_at + args_bytes
+        at = body_at + body_bytes
+        arguments += args_bytes
+        if at > len(body) or kind > PartKind.GRANT or not created:
+            raise BadRecord(f"call {len(parts) + 1} is cut short, or has no valid kind or primitive")
+        if args_bytes > ARGUMENT_BYTES_MAX or arguments > ENVELOPE_BYTES_MAX:
+            raise BadRecord(f"call {len(parts) + 1} has too many bytes of arguments")
+        try:
+            args = unpack(body[args_at:body_at])
+        except ValueError:
+            raise BadRecord(f"the arguments of call {len(parts) + 1} are no flat array of CBOR") from None
+        parts.append(Part(created, type_, op, kind, args, body[body_at:at]))
+    if not parts:
+        raise BadRecord("no call")
+    return parts
+
+
+def encode_outcome(part: Part, code: int, result: bytes) -> bytes:
+    """Encodes what a call has answered."""
+    return _OUTCOME.pack(part.created if part.kind == PartKind.GRANT else 0, code, len(result)) + result
+
+
+def decode_outcomes(answer: bytes) -> list[Outcome]:
+    """Decodes the result of a transaction that took effect."""
+    outcomes: list[Outcome] = []
+    at = len(APPLIED)
+    while at < len(answer):
+        granted_by, code, size = _OUTCOME.unpack_from(answer, at)
+        at += _OUTCOME.size + size
+        outcomes.append(Outcome(granted_by, code, answer[at - size : at]))
+    return outcomes
+
+
+def as_command(transaction: Command, part: Part) -> Command:
+    """The command that a call of a transaction would be if it came alone."""
+    slot = transaction.slot
+    return Command(
+        transaction.session_id, transaction.number, slot, transaction.epoch, transaction.sequence, 0,
+        PrimitiveId(slot, Revision(part.created)), 0, part.type, part.op, (), part.args, part.body,
+    )
+
+
+def operation_of(described: Operations, part: Part) -> Operation | None:
+    """The description of a call, if its type has one."""
+    return (described.queries if part.kind == PartKind.QUERY else described.commands).get(part.op)
+
+
+def is_changed_by(part: Part, others: Sequence[Part]) -> bool:
+    """Whether one of the other calls may change the primitive of this one."""
+    return any(other.created == part.created and other.kind != PartKind.QUERY for other in others)
+
+
+def obstacle(described: Operations, part: Part, earlier: Sequence[Part]) -> str:
+    """Why a call cannot follow ``earlier`` ones in a transaction; empty if it can. ``described`` is its
+    type."""
+    if described.has_class:
+        return RUNS_A_CLASS
+    if part.kind == PartKind.QUERY:
+        return ""
+    operation = described.commands.get(part.op)
+    if operation is not None and operation.may_wait(part.args):
+        return "it may wait, and a transaction takes effect at one moment"
+    if described.is_once(part.op):
+        for other in earlier:
+            if other.created == part.created and other.kind != PartKind.QUERY and described.is_once(other.op):
+                return (
+                    "an earlier call changes the same primitive, which makes a token or a version of the "
+                    "revision, and a transaction has only one"
+                )
+    return ""

@@ -1,0 +1,52 @@
+"""Stands for stored bytes that cannot be decoded.
+
+Nodes do not look into values, so a client in another language may store bytes that are no value. One such
+entry must not keep clients from reading the others.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.public import publish
+
+
+class Unreadable(QuorateError):
+    """A stored value or key that this client cannot decode. ``data`` has its bytes.
+
+    A call that returns a single value raises it: ``get``, ``peek``, ``take`` and others. Listings, watches,
+    ``get_many`` and ``Entry.value`` return it in place of the value or key; find it there with
+    ``isinstance(value, quorate.Unreadable)``.
+
+    To get rid of it, remove the entry or set another value. ``remove`` accepts an Unreadable as the key.
+    """
+
+    def __init__(self, what: str, data: bytes, reason: str, advice: str = "") -> None:
+        super().__init__(what, data, reason, advice)
+        self.data: Final = data
+        """The stored bytes."""
+        self.reason: Final = reason
+        """Why they cannot be decoded."""
+
+    def __str__(self) -> str:
+        """Says what cannot be read, why, and what to do."""
+        what, _, reason, advice = self.args
+        return f"{what} cannot be read: {reason}" + (f"; {advice}" if advice else "")
+
+    def __eq__(self, other: object) -> bool:
+        """Equal if the bytes are, so that it can be a dict's key."""
+        return isinstance(other, Unreadable) and self.data == other.data
+
+    def __hash__(self) -> int:
+        return hash(self.data)
+
+    def named(self, what: str, advice: str) -> Unreadable:
+        """The same bytes with a message that says where they are and what to do.
+
+        :meta private:
+        """
+        return Unreadable(what, self.data, self.reason, advice)
+
+
+publish(Unreadable)

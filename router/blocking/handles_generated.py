@@ -1,0 +1,3614 @@
+"""The blocking classes. Written by ``generator.py`` from the async ones: do not edit, but run
+
+    make generated
+"""
+# mypy: disable-error-code="no-any-return"
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Any
+
+from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel
+from quorate.primitives.handles.holding import Holder
+from quorate.primitives.handles.ranges import Page
+from quorate.primitives.handles.watch import BUFFER_BYTES
+from quorate.primitives.public import publish
+from quorate.primitives.types.election.handle import Candidate, Leadership
+from quorate.primitives.types.etcd.handle import EtcdHistory, EtcdLease, EtcdResult
+from quorate.primitives.types.etcd.wire import EtcdCheck, EtcdEntry
+from quorate.primitives.types.group.handle import Member, Message, Reply
+from quorate.primitives.types.kv.handle import KvHistory
+from quorate.primitives.types.kv.handle_lease import LeaseInfo, Numbered
+from quorate.primitives.types.kv.handle_steps import AnyStep, Check, KvEntry, TransactionResult
+from quorate.primitives.types.log.handle import LogEntry, LogInfo
+from quorate.primitives.types.map.handle import _ANY, Added, Entry
+from quorate.primitives.types.map.handle_cached import CachedMap
+from quorate.primitives.types.read_write_lock.handle import ReadWriteHolder
+from quorate.primitives.types.semaphore.handle import PermitCounts, PermitHolder
+from quorate.primitives.types.work_queue.handle import TaskInfo, WorkLimits, WorkStats
+from quorate.primitives.wire import codec
+from quorate.primitives.wire.codec import Key
+from quorate.primitives.wire.position import Position
+from quorate.router.blocking.remote import (
+    Acquirer,
+    ClientBase,
+    Entering,
+    Held,
+    Items,
+    Remote,
+    Transacting,
+    Watch,
+)
+from quorate.router.client.catalog import Listing
+from quorate.router.client.namespaces import Namespace
+from quorate.router.shardmap import ShardMap
+
+__all__ = [
+    "Acquirer", "Barrier", "Client", "Counter", "CounterMap", "Election", "Entering", "Etcd", "Grant",
+    "Group", "Handle", "Held", "HeldLocks", "IdGenerator", "Items", "KeyGrant", "KeyLock", "KeyedHandle",
+    "Kv", "KvLease", "Latch", "List", "Lock", "Locks", "Log", "Machine", "Map", "Membership", "Multimap",
+    "Permit", "Queue", "ReadGrant", "ReadLock", "ReadWriteLock", "Round", "Semaphore", "Session", "Set",
+    "SortedMap", "SortedSet", "Task", "Term", "Together", "Tree", "Value", "Watch", "Work", "WorkQueue",
+    "WriteGrant", "WriteLock",
+]
+
+
+class TypedOpeners(Remote):
+    """One method for each type, which returns a handle."""
+
+    def map(
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Map:
+        """The map ``name``; see :class:`Map`."""
+        return self._open("map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
+
+    def counter(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Counter:
+        """The counter ``name``; see :class:`Counter`."""
+        return self._open("counter", name, namespace=namespace, read=read)
+
+    def lock(
+        self, name: str, *, namespace: str | None = None, reentrant: bool = False, delay: float | None = None,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Lock:
+        """The lock ``name``; see :class:`Lock`."""
+        return self._open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
+
+    def value(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Value:
+        """The value ``name``; see :class:`Value`."""
+        return self._open("value", name, namespace=namespace, read=read)
+
+    def set(
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Set:
+        """The set ``name``; see :class:`Set`."""
+        return self._open("set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
+
+    def queue(
+        self, name: str, *, namespace: str | None = None, capacity: int | None = None,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Queue:
+        """The queue ``name``; see :class:`Queue`."""
+        return self._open("queue", name, namespace=namespace, capacity=capacity, read=read)
+
+    def election(
+        self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
+    ) -> Election:
+        """The election ``name``; see :class:`Election`."""
+        return self._open("election", name, namespace=namespace, read=read)
+
+    def list(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> List:
+        """The list ``name``; see :class:`List`."""
+        return self._open("list", name, namespace=namespace, read=read)
+
+    def work_queue(
+        self, name: str, *, namespace: str | None = None, attempts: int | None = None,
+        read: ReadLevel = LINEARIZABLE
+    ) -> WorkQueue:
+        """The work queue ``name``; see :class:`WorkQueue`."""
+        return self._open("work_queue", name, namespace=namespace, attempts=attempts, read=read)
+
+    def semaphore(
+        self, name: str, *, namespace: str | None = None, permits: int | None = None,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Semaphore:
+        """The semaphore ``name``; see :class:`Semaphore`."""
+        return self._open("semaphore", name, namespace=namespace, permits=permits, read=read)
+
+    def read_write_lock(
+        self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
+    ) -> ReadWriteLock:
+        """The read write lock ``name``; see :class:`ReadWriteLock`."""
+        return self._open("read_write_lock", name, namespace=namespace, read=read)
+
+    def counter_map(
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> CounterMap:
+        """The counter map ``name``; see :class:`CounterMap`."""
+        return self._open(
+            "counter_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
+        )
+
+    def multimap(
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Multimap:
+        """The multimap ``name``; see :class:`Multimap`."""
+        return self._open(
+            "multimap", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
+        )
+
+    def group(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Group:
+        """The group ``name``; see :class:`Group`."""
+        return self._open("group", name, namespace=namespace, read=read)
+
+    def sorted_map(
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> SortedMap:
+        """The sorted map ``name``; see :class:`SortedMap`."""
+        return self._open(
+            "sorted_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
+        )
+
+    def sorted_set(
+        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
+        read: ReadLevel = LINEARIZABLE
+    ) -> SortedSet:
+        """The sorted set ``name``; see :class:`SortedSet`."""
+        return self._open(
+            "sorted_set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
+        )
+
+    def latch(
+        self, name: str, *, namespace: str | None = None, count: int | None = None,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Latch:
+        """The latch ``name``; see :class:`Latch`."""
+        return self._open("latch", name, namespace=namespace, count=count, read=read)
+
+    def barrier(
+        self, name: str, *, namespace: str | None = None, parties: int | None = None,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Barrier:
+        """The barrier ``name``; see :class:`Barrier`."""
+        return self._open("barrier", name, namespace=namespace, parties=parties, read=read)
+
+    def id_generator(
+        self, name: str, *, namespace: str | None = None, block: int = 1000, read: ReadLevel = LINEARIZABLE
+    ) -> IdGenerator:
+        """The id generator ``name``; see :class:`IdGenerator`."""
+        return self._open("id_generator", name, namespace=namespace, block=block, read=read)
+
+    def log(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Log:
+        """The log ``name``; see :class:`Log`."""
+        return self._open("log", name, namespace=namespace, read=read)
+
+    def machine(
+        self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Machine:
+        """The machine ``name``; see :class:`Machine`."""
+        return self._open("machine", name, namespace=namespace, kind=kind, read=read)
+
+    def tree(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Tree:
+        """The tree ``name``; see :class:`Tree`."""
+        return self._open("tree", name, namespace=namespace, read=read)
+
+    def kv(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Kv:
+        """The kv ``name``; see :class:`Kv`."""
+        return self._open("kv", name, namespace=namespace, read=read)
+
+    def etcd(
+        self, name: str = "etcd", *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
+    ) -> Etcd:
+        """The etcd ``name``; see :class:`Etcd`."""
+        return self._open("etcd", name, namespace=namespace, read=read)
+
+
+class Openers(TypedOpeners, Transacting):
+    """Returns handles without any communication; the first write creates the primitive. ``namespace``
+    defaults to the client's.
+    """
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of names that are given without one."""
+        return self._find().namespace
+
+    def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
+        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        return self._open("open", type_name, name, namespace=namespace, **options)
+
+
+class Client(Openers, ClientBase):
+    """A connection to a cluster, made by :func:`connect`. All threads can share it.
+
+    Methods such as :meth:`map`, :meth:`counter` and :meth:`lock` return handles without any communication.
+    The first write creates the primitive. ``namespace`` defaults to the client's.
+    """
+
+    @property
+    def session(self) -> Session:
+        """The client's :class:`Session`."""
+        return self._part("session")
+
+    def reach(self, *, timeout: float | None = None) -> None:
+        """Waits until a node is connected.
+
+        Raises ``Unavailable`` as soon as every known address has refused, with the reason for each:
+        connection refused, unknown host name, or another protocol. Addresses that do not answer are tried
+        until the caller's time limit.
+        """
+        return self._call(timeout, "reach")
+
+    @property
+    def failures(self) -> Mapping[str, str]:
+        """Why no node is connected: the reason for each known address, for example
+        ``{"127.0.0.1:7400": "connection refused"}``. Empty while a node is connected.
+        """
+        return self._find().failures
+
+    def together(self, key: str, *, namespace: str | None = None) -> Together:
+        """Opens the primitives of ``key``, such as a customer or a shop. They lie in one slot, and move as a
+        whole, so :meth:`transact` can change them at once. Different keys are spread over all groups.
+
+        A key is a text like a name. Both together have at most 511 bytes.
+        """
+        return self._open("together", key, namespace=namespace)
+
+    def locks(self, *names: str, namespace: str | None = None, delay: float | None = None) -> Locks:
+        """The locks ``names``, to hold all of them or none; see :class:`Locks`.
+        ``delay`` is as for :meth:`lock`.
+        """
+        return self._open("locks", *names, namespace=namespace, delay=delay)
+
+    def exists(self, name: str, *, namespace: str | None = None, timeout: float | None = None) -> bool:
+        """Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
+        is complete.
+        """
+        return self._call(timeout, "exists", name, namespace=namespace)
+
+    def primitives(
+        self, prefix: str = "", type: str | None = None, *, namespace: str | None = None,
+        together: str | None = None, timeout: float | None = None
+    ) -> Items[Listing]:
+        """Lists primitives, ordered by name. Each item has ``name``, ``type``, ``created`` (a revision) and
+        ``partitions``.
+
+        ``prefix`` selects names that begin with it, and ``type`` a single type, such as ``"map"``. Names are
+        fetched in pages, so changes during the listing may be missing.
+
+        ``together`` selects the primitives of that key. The ``name`` of such a primitive begins with its key
+        and the character U+001F, and the client opens it by that name, too. ``together`` and ``own_name`` of
+        an item have the two parts.
+
+        Raises ValueError for an unknown type.
+        """
+        return self._iterate(timeout, "primitives", prefix, type, namespace=namespace, together=together)
+
+    def namespaces(self, *, timeout: float | None = None) -> Items[Namespace]:
+        """Lists the namespaces that have primitives, ordered by name. Each item has ``name``, which is empty
+        for the default namespace, and ``primitives``, their number. That may be off while slots move.
+
+        Raises ``PermissionDenied`` without the right to read everything, and ``ProtocolError`` if a node runs
+        a release that cannot list namespaces.
+        """
+        return self._iterate(timeout, "namespaces")
+
+    def delete_namespace(self, namespace: str, *, timeout: float | None = None) -> int:
+        """Deletes all primitives of a namespace, each as by its ``delete()``, and returns how many. The
+        default namespace is ``""``. Quotas of the namespace, and rights for it, stay.
+
+        The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
+        Primitives that programs create meanwhile may stay, and so do those that the user may not read.
+
+        Raises ``PermissionDenied`` at the first primitive for which the user lacks the right ``admin``.
+        """
+        return self._call(timeout, "delete_namespace", namespace)
+
+    def status(self, *, hashes: bool = False, timeout: float | None = None) -> Mapping[str, Any]:
+        """Returns what a connected node reports about itself, the cluster and its groups. Waits for a node.
+
+        ``hashes`` adds the state hashes of all replicas at the same point of their logs, which takes a while.
+        """
+        return self._call(timeout, "status", hashes=hashes)
+
+    def admin(self, operation: str, *arguments: Any, timeout: float | None = None) -> Any:
+        """Runs an administrator's operation and returns its result as plain values:
+
+        - ``groups``: every group, as its leader sees it.
+        - ``group``, group number: one group.
+        - ``replicas``: the replicas on the node that answers.
+        - ``report``: that node's settings, limits and counts, for a support bundle.
+        - ``group-transfer``, group number, node id: starts moving the group's leadership to that node.
+          Returns whether there was anything to do.
+        - ``sessions``, group number, session number: a page of the group's sessions above that number.
+          ``behind`` is the number to continue with, or None.
+        - ``session``, session id: its registrations in all groups.
+        - ``session-end``, session id: stops renewing its leases, so everything it holds is released after its
+          timeout. Returns the groups that knew it.
+        - ``primitive-info``, name, and a namespace unless it is the client's: type, id, configuration and
+          partitions; None if the name does not exist.
+
+        Raises ``Unavailable`` if the leader of a group cannot be reached, and ``ProtocolError`` for an
+        invalid request.
+        """
+        return self._call(timeout, "admin", operation, *arguments)
+
+    def shard_map(self, *, timeout: float | None = None) -> ShardMap:
+        """Returns the present shard map: which group owns each slot, and where its replicas are. Waits for a
+        node.
+        """
+        return self._call(timeout, "shard_map")
+
+
+class Handle(Remote):
+    """A client's access to one named primitive. Making a handle does no I/O: the first write creates the
+    primitive.
+
+    ``name`` has 1 to 512 bytes of UTF-8 and no control characters. It is normalized to NFC.
+    """
+
+    @property
+    def name(self) -> str:
+        """The primitive's name, in NFC."""
+        return self._find().name
+
+    @property
+    def together(self) -> str | None:
+        """The key of the primitives that it lies together with, or None."""
+        return self._find().together
+
+    @property
+    def namespace(self) -> str:
+        """The namespace of the name; the default is the empty one."""
+        return self._find().namespace
+
+    def exists(self, *, timeout: float | None = None) -> bool:
+        """Returns whether the primitive exists. Raises TypeMismatch if the name has another type."""
+        return self._call(timeout, "exists")
+
+    def delete(self, *, timeout: float | None = None) -> bool:
+        """Deletes the primitive and its contents. Returns whether this call did it.
+
+        Its holders lose their grants, and other clients get none until those have let go. Deleting a map or
+        a group waits for that. Watches raise ``Deleted``. The next write creates a new primitive. Partitions
+        are deleted one after the other. If the call is cancelled, the deletion goes on in the background.
+        Raises TypeMismatch if the name has another type.
+        """
+        return self._call(timeout, "delete")
+
+    def position(self, *, timeout: float | None = None) -> Position | None:
+        """Returns a position that covers all this client has seen of the primitive, or None if it does not
+        exist. Use it for ``Causal`` reads by other clients, or for ``watch(position=...)``.
+        """
+        return self._call(timeout, "position")
+
+
+class KeyedHandle(Handle):
+    """A handle of a type whose events concern keys."""
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on; see :class:`Watch`.
+
+        - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events
+          that concern all keys always come.
+        - ``position`` continues where another watch stopped, or after what a client has seen.
+        - ``initial`` first lists the existing entries as ``listed`` events, then continues without gap or
+          repetition. Changes of keys that are already listed may come in between.
+        - ``previous`` adds the values that were replaced.
+        - ``progress`` adds a ``progress`` event after the listing, even if that is empty, and, at most once a
+          second, when ``position`` has moved on without an event.
+        - ``buffer_bytes`` is the approximate size of the buffer for events that you have not read yet.
+
+        A watch does not create the primitive. If there is none, it waits for its creation and begins with the
+        first event.
+        """
+        return self._iterate(
+            timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
+            progress=progress, buffer_bytes=buffer_bytes
+        )
+
+
+class Map(KeyedHandle):
+    """Entries by key, shared by all clients.
+
+    Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are None, bool,
+    int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time zone, at most 1 MiB
+    encoded and 16 deep. Anything else raises TypeError, or TooLarge, before it is sent.
+
+    Dicts keep the order of their keys. Where values are compared, that order does not matter, and 1, 1.0 and
+    True differ.
+
+    Other clients may store bytes that are no value, or no key. :meth:`get` then raises
+    ``quorate.Unreadable``. Listings, watches and :meth:`get_many` go on and give an ``Unreadable`` in the
+    place of the value or key. Such an entry can be removed, and its value replaced, like any other.
+
+    A map has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. Each entry lives in one of them, by its key's hash. Calls about one entry are linearizable. A
+    call about several entries is atomic within a partition at most.
+
+    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an entry never
+    expires early, but may be seen a little longer. Putting the entry again without ``ttl`` makes it
+    permanent.
+
+    An entry put with ``session=True`` lives as long as this client's session. It disappears for all clients
+    when this client is closed or loses its lease with the entry's group; watches then report ``expired``. The
+    client keeps the lease alive until this handle removes the entry or puts it again. The put itself raises
+    SessionLost if the lease is lost meanwhile.
+
+    Each key has a lock, whether or not it has an entry: ``with m.lock(key) as grant:``, see
+    :class:`KeyLock`. The lock is advisory: clients that do not ask for it can still change the entry.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+    """
+
+    def get(
+        self, key: Key, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> codec.Value:
+        """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value:
+        pass another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the
+        stored bytes are no value.
+        """
+        return self._call(timeout, "get", key, default, read=read)
+
+    def entry(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> Entry | None:
+        """Returns the entry of ``key`` with its revisions and expiry, or None."""
+        return self._call(timeout, "entry", key, read=read)
+
+    def contains(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+        """Returns whether ``key`` has an entry."""
+        return self._call(timeout, "contains", key, read=read)
+
+    def put(
+        self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
+    ) -> int:
+        """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
+        client's session; see :class:`Map`.
+        """
+        return self._call(timeout, "put", key, value, ttl=ttl, session=session)
+
+    def get_and_put(
+        self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
+    ) -> Entry | None:
+        """Sets the entry and returns the one it replaced, or None."""
+        return self._call(timeout, "get_and_put", key, value, ttl=ttl, session=session)
+
+    def put_if_absent(
+        self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
+    ) -> bool:
+        """Sets the entry if there is none. Returns whether it did."""
+        return self._call(timeout, "put_if_absent", key, value, ttl=ttl, session=session)
+
+    def replace(
+        self, key: Key, value: codec.Value, *, revision: int, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
+    ) -> bool:
+        """Sets the entry if its value still has ``revision``. Returns whether it did."""
+        return self._call(timeout, "replace", key, value, revision=revision, ttl=ttl, session=session)
+
+    def compare_and_set(
+        self, key: Key, old: codec.Value, new: codec.Value, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> bool:
+        """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
+        values together may have 1 MiB encoded.
+
+        The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
+        finds another value, the client reads the entry to be sure, which takes one more round trip.
+        """
+        return self._call(timeout, "compare_and_set", key, old, new, ttl=ttl)
+
+    def remove(
+        self, key: Key, *, revision: int | None = None, value: codec.Value = _ANY,
+        timeout: float | None = None
+    ) -> bool:
+        """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
+        Returns whether it did. Dicts are compared as by :meth:`compare_and_set`.
+        """
+        return self._call(timeout, "remove", key, revision=revision, value=value)
+
+    def pop(self, key: Key, default: Any = None, *, timeout: float | None = None) -> codec.Value:
+        """Removes the entry and returns its value, or ``default`` if there is none, at one moment: of
+        several callers, one gets the value. If the stored bytes are no value, the entry is removed all
+        the same, and Unreadable is raised. A call that is cancelled, or fails without an outcome, may
+        have removed the entry.
+        """
+        return self._call(timeout, "pop", key, default)
+
+    def ttl(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> float | None:
+        """Returns in how many seconds the entry expires: ``math.inf`` if it stays, or ends with a session;
+        None if there is no entry.
+        """
+        return self._call(timeout, "ttl", key, read=read)
+
+    def set_ttl(self, key: Key, ttl: float | None, *, timeout: float | None = None) -> bool:
+        """Lets the entry expire ``ttl`` seconds from now, or never with None, and keeps its value. Returns
+        False if there is no entry.
+
+        The entry gets a new revision, watches report a ``put``, and an entry of a session no longer ends with
+        it.
+        """
+        return self._call(timeout, "set_ttl", key, ttl)
+
+    def increment(self, key: Key, n: int = 1, *, create: bool = True, timeout: float | None = None) -> int:
+        """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
+        as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is no
+        int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes.
+        """
+        return self._call(timeout, "increment", key, n, create=create)
+
+    def add_once(
+        self, key: Key, member: Key, *, ttl: float | None = None, timeout: float | None = None
+    ) -> Added:
+        """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
+        of a job that are done, even if a part reports twice. A member is a str, bytes or int, like a key.
+
+        A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
+        now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
+        again. Raises TypeError if the value is no int.
+        """
+        return self._call(timeout, "add_once", key, member, ttl=ttl)
+
+    def wait_for(self, keys: Collection[Key], *, timeout: float | None = None) -> dict[Key, codec.Value]:
+        """Waits until each of these keys has had an entry, and returns the values that it found.
+
+        It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
+        share their prefix. It may miss an entry that is removed again at once.
+        """
+        return self._call(timeout, "wait_for", keys)
+
+    def wait_for_change(
+        self, revisions: Mapping[Key, int], *, timeout: float | None = None
+    ) -> dict[Key, Entry | None]:
+        """Waits until at least one key no longer has the revision that is given for it, where 0 means no
+        entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
+
+        It returns at once if a key has changed already, so no change between two calls is missed. It watches
+        keys as :meth:`wait_for` does.
+        """
+        return self._call(timeout, "wait_for_change", revisions)
+
+    def compute(
+        self, key: Key, function: Callable[[Any], codec.Value], default: Any = None, *,
+        ttl: float | None = None, timeout: float | None = None
+    ) -> codec.Value:
+        """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
+        new value. If another client changes the entry meanwhile, the function is called again; the entry
+        is set once. An error that the function raises is raised here, and nothing changes. Raises
+        Unreadable as :meth:`get` does.
+        """
+        return self._call_here(timeout, "compute", key, function, default, ttl=ttl)
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of entries. Each partition is counted at its own moment."""
+        return self._call(timeout, "size", read=read)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all entries. Each partition is cleared at its own moment."""
+        return self._call(timeout, "clear")
+
+    def get_many(
+        self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> dict[Key, codec.Value]:
+        """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
+        of one partition is read at one moment.
+        """
+        return self._call(timeout, "get_many", self._copied(keys), read=read)
+
+    def put_many(
+        self, items: Mapping[Key, codec.Value], *, ttl: float | None = None, timeout: float | None = None
+    ) -> None:
+        """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
+        partition, and is atomic. If the call fails, some commands may have taken effect.
+        """
+        return self._call(timeout, "put_many", items, ttl=ttl)
+
+    def cached(
+        self, *, prefix: str | bytes | None = None, timeout: float | None = None
+    ) -> Entering[CachedMap]:
+        """Keeps a copy of the entries in this process, which a watch keeps true:
+        ``with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
+
+        ``entries`` is read like a dict: ``entries["a"]``, ``entries.get("a")``, ``"a" in entries``. Reading
+        does not wait. Do not change the values. It has everything that this client did or saw before, in
+        another thread a moment later, and the changes of others as soon as their events arrive. While the
+        cluster cannot be reached, the entries stay as they were.
+
+        For maps that fit into memory and are read much more often than they change, such as settings. Raises
+        Unavailable in the block if the client is closed.
+        """
+        return self._enter(timeout, "cached", prefix=prefix)
+
+    def lock(self, key: Key) -> KeyLock:
+        """Returns the lock of a key; see :class:`KeyLock`. Does no I/O."""
+        return self._open("lock", key)
+
+    def items(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates over keys and values with ``for``, in no particular order. Each page of up to 1,000
+        entries and 256 KiB of one partition is read at one moment. An entry that exists throughout comes
+        exactly once; one that is put or removed meanwhile may be missing.
+        """
+        return self._iterate(timeout, "items", read=read)
+
+    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+        """Iterates over the keys; see :meth:`items`."""
+        return self._iterate(timeout, "keys", read=read)
+
+    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[codec.Value]:
+        """Iterates over the values; see :meth:`items`."""
+        return self._iterate(timeout, "values", read=read)
+
+
+class Counter(Handle):
+    """A signed 64-bit integer shared by all clients. It is 0 until first written.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. Arguments must be ints of 64
+    bits; anything else raises TypeError. ``read`` sets how fresh an answer must be; the default is the
+    handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            visits = client.counter("documented visits")
+            visits.set(10)
+            assert visits.increment() == 11
+            assert visits.add(-3) == 8
+            assert visits.compare_and_set(8, 0)
+            assert visits.get() == 0
+
+    main()
+    ```
+    """
+
+    def get(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number."""
+        return self._call(timeout, "get", read=read)
+
+    def set(self, n: int, *, timeout: float | None = None) -> int:
+        """Sets the number and returns the revision of the change."""
+        return self._call(timeout, "set", n)
+
+    def add(self, n: int, *, timeout: float | None = None) -> int:
+        """Adds ``n``, which may be negative, and returns the new number. Raises OverflowRefused if it would
+        not fit into 64 bits; the number is then unchanged.
+        """
+        return self._call(timeout, "add", n)
+
+    def increment(self, *, timeout: float | None = None) -> int:
+        """Adds 1; see :meth:`add`."""
+        return self._call(timeout, "increment")
+
+    def decrement(self, *, timeout: float | None = None) -> int:
+        """Subtracts 1; see :meth:`add`."""
+        return self._call(timeout, "decrement")
+
+    def get_and_add(self, n: int, *, timeout: float | None = None) -> int:
+        """Adds ``n`` and returns the number before; see :meth:`add`."""
+        return self._call(timeout, "get_and_add", n)
+
+    def compare_and_set(self, old: int, new: int, *, timeout: float | None = None) -> bool:
+        """Sets the number to ``new`` if it is ``old``. Returns whether it did."""
+        return self._call(timeout, "compare_and_set", old, new)
+
+
+class Grant(Held):
+    """A lock that this client holds until it releases it or loses its lease.
+
+    ``with grant:`` runs a block and then releases the lock; see :class:`Lock`. A grant can be entered
+    once.
+    """
+
+
+class Lock(Handle, Acquirer[Grant]):
+    """One holder at a time among all clients of the cluster, first come, first served.
+
+    ``with client.lock("name") as grant:`` holds the lock for a block. If the client cannot reach the
+    cluster for its session timeout, it loses its lease: ``grant.lost`` is true then, and leaving the
+    block raises SessionLost, unless the block raised another error. Leaving the block releases the lock.
+
+    Only the fencing token, ``grant.token``, protects a resource outside the cluster: send it along, and have
+    the resource reject lower tokens.
+
+    Many threads may use one handle, and exclude each other. A task that acquires the lock twice waits for
+    itself, unless both handles are ``reentrant``: then it gets the lock again at once, with the same token,
+    and the lock is free when each of its grants is released.
+
+    ``delay`` protects resources that do not check tokens: if the client's session ends before the release,
+    the lock stays closed for this many seconds. A client that was cut off has that time to notice.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            lock = client.lock("documented lock")
+            with lock as grant:
+                assert (lock.holder()).token == grant.token
+                assert lock.try_acquire() is None
+
+    main()
+    ```
+    """
+
+    def holder(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Holder | None:
+        """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""
+        return self._call(timeout, "holder", read=read)
+
+    def waiting(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
+        ends.
+        """
+        return self._call(timeout, "waiting", read=read)
+
+
+class Value(Handle):
+    """One value, shared by all clients. It is unset until first written.
+
+    The value is None, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a
+    time zone, at most 1 MiB encoded and 16 deep. Anything else raises TypeError, or TooLarge, before it is
+    sent. Dicts keep the order of their keys. Where values are compared, 1, 1.0 and True differ, and the order
+    of keys does not matter. A value that is unset reads as None.
+
+    Other clients may store bytes that are no value. :meth:`get` and :meth:`get_and_set` then raise
+    ``quorate.Unreadable``. :meth:`entry` and watches give it in the place of the value. It can be set anew
+    and unset like any other.
+
+    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: a value never
+    expires early, but may be seen a little longer. Setting it again without ``ttl`` makes it permanent.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            primary = client.value("documented primary")
+            assert primary.compare_and_set(None, "node-1")
+            assert not primary.compare_and_set(None, "node-2")
+            entry = primary.entry()
+            assert primary.replace("node-3", revision=entry.revision)
+            assert primary.get_and_set("node-4") == "node-3"
+            assert primary.unset()
+            assert primary.get() is None
+
+    main()
+    ```
+    """
+
+    def get(
+        self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> codec.Value:
+        """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are no
+        value.
+        """
+        return self._call(timeout, "get", default, read=read)
+
+    def entry(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Entry | None:
+        """Returns the value with its revisions and expiry, or None if it is unset."""
+        return self._call(timeout, "entry", read=read)
+
+    def set(self, value: codec.Value, *, ttl: float | None = None, timeout: float | None = None) -> int:
+        """Sets the value and returns its new revision."""
+        return self._call(timeout, "set", value, ttl=ttl)
+
+    def get_and_set(
+        self, value: codec.Value, default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> codec.Value:
+        """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
+        bytes were no value, the new one is set all the same, and Unreadable is raised.
+        """
+        return self._call(timeout, "get_and_set", value, default, ttl=ttl)
+
+    def replace(
+        self, value: codec.Value, *, revision: int, ttl: float | None = None, timeout: float | None = None
+    ) -> bool:
+        """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
+        return self._call(timeout, "replace", value, revision=revision, ttl=ttl)
+
+    def compare_and_set(
+        self, old: codec.Value, new: codec.Value, *, ttl: float | None = None, timeout: float | None = None
+    ) -> bool:
+        """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
+        Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
+
+        The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
+        finds another value, the client reads the value to be sure, which takes one more round trip.
+        """
+        return self._call(timeout, "compare_and_set", old, new, ttl=ttl)
+
+    def compute(
+        self, function: Callable[[Any], codec.Value], default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> codec.Value:
+        """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
+        If another client changes the value meanwhile, the function is called again; the value is set
+        once. An error that the function raises is raised here, and nothing changes. Raises Unreadable as
+        :meth:`get` does.
+        """
+        return self._call_here(timeout, "compute", function, default, ttl=ttl)
+
+    def unset(self, *, revision: int | None = None, timeout: float | None = None) -> bool:
+        """Unsets the value; with ``revision``, only if the value still has it. Returns whether it did."""
+        return self._call(timeout, "unset", revision=revision)
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with value.watch() as events``. Their kinds are ``put``,
+        ``removed`` and ``expired``. The options are
+        those of :meth:`Map.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class Set(KeyedHandle):
+    """Distinct elements, shared by all clients.
+
+    Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1" differ. Anything
+    else raises TypeError, or TooLarge, before it is sent. Other clients may store bytes that are no element.
+    Listings and watches give a ``quorate.Unreadable`` in their place, which :meth:`remove` accepts.
+
+    A set has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. Each element lives in one of them, by its hash. Calls about one element are linearizable. A call
+    about several elements is atomic within a partition at most.
+
+    ``ttl`` is a time to live in seconds, above 0. It counts by the cluster's replicated time: an element
+    never expires early, but may be seen a little longer.
+
+    Watches report ``put`` for each element that is added, or added again, ``removed``, ``expired`` and
+    ``cleared``. The element is the event's key; there is no value.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            tags = client.set("documented tags")
+            tags.clear()
+            assert tags.add("red")
+            assert not tags.add("red")
+            assert tags.add_all(["green", "blue", "red"]) == 2
+            assert tags.retain_all(["green", "red"]) == 1
+            assert {tag for tag in tags} == {"green", "red"}
+            assert tags.remove("red")
+            assert not tags.contains("red")
+
+    main()
+    ```
+    """
+
+    def add(self, element: Key, *, ttl: float | None = None, timeout: float | None = None) -> bool:
+        """Adds the element. Returns False if the set already had it; then only its time to live changes: to
+        ``ttl`` from now on, or forever without one.
+        """
+        return self._call(timeout, "add", element, ttl=ttl)
+
+    def remove(self, element: Key, *, timeout: float | None = None) -> bool:
+        """Removes the element. Returns False if the set did not have it."""
+        return self._call(timeout, "remove", element)
+
+    def contains(self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+        """Returns whether the set has the element."""
+        return self._call(timeout, "contains", element, read=read)
+
+    def add_all(
+        self, elements: Iterable[Key], *, ttl: float | None = None, timeout: float | None = None
+    ) -> int:
+        """Adds all elements, like :meth:`add`, and returns how many were new. A command adds up to 200
+        elements of one partition and is atomic. If the call fails, some elements may have been added.
+        """
+        return self._call(timeout, "add_all", self._copied(elements), ttl=ttl)
+
+    def discard_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
+        """Removes the elements and returns how many the set had, in commands like those of
+        :meth:`add_all`.
+        """
+        return self._call(timeout, "discard_all", self._copied(elements))
+
+    def retain_all(self, elements: Iterable[Key], *, timeout: float | None = None) -> int:
+        """Removes all other elements and returns how many it removed. A command goes through up to 200
+        elements of one partition and is atomic. An element that is added meanwhile may stay. If the call
+        fails, some elements may have been removed.
+        """
+        return self._call(timeout, "retain_all", self._copied(elements))
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of elements. Each partition is counted at its own moment."""
+        return self._call(timeout, "size", read=read)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all elements. Each partition is cleared at its own moment."""
+        return self._call(timeout, "clear")
+
+    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+        """Iterates over the elements with ``for``, in no particular order. Each page of up to 1,000 elements
+        and 256 KiB of one partition is read at one moment. An element that exists throughout comes
+        exactly once; one that is added or removed meanwhile may be missing.
+        """
+        return self._iterate(timeout, "elements", read=read)
+
+    def __iter__(self) -> Items[Key]:
+        """Like :meth:`elements`."""
+        return self._iterate(None, "__aiter__")
+
+
+class Queue(Handle):
+    """A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+
+    Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
+    queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
+    without ``capacity`` uses the queue as it is. Give it in every program: the first call creates the queue,
+    even if it is that of a taker.
+
+    :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
+    cancelled, the element returns to its place. **An element is lost** if the client dies, or loses its
+    lease, after the queue has delivered it: there is no acknowledgement, and each element is delivered at
+    most once.
+
+    Other clients may offer bytes that are no value. :meth:`poll` and :meth:`take` remove such an element and
+    raise ``quorate.Unreadable``, whose ``data`` has the bytes. :meth:`peek` raises it, too. Listings and
+    watches go on and give it in the place of the element.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            jobs = client.queue("documented jobs")
+            jobs.offer("sweep")
+            jobs.offer_many(["dust", "mop"])
+            assert jobs.peek() == "sweep"
+            assert jobs.take() == "sweep"
+            assert [job for job in jobs] == ["dust", "mop"]
+            jobs.clear()
+            assert jobs.poll("nothing") == "nothing"
+
+    main()
+    ```
+    """
+
+    def offer(self, value: codec.Value, *, timeout: float | None = None) -> int:
+        """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
+        capacity.
+        """
+        return self._call(timeout, "offer", value)
+
+    def offer_many(self, values: Iterable[codec.Value], *, timeout: float | None = None) -> None:
+        """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
+        side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
+        how many elements were appended before.
+        """
+        return self._call(timeout, "offer_many", self._copied(values))
+
+    def poll(self, default: Any = None, *, timeout: float | None = None) -> codec.Value:
+        """Removes the first element and returns it, or ``default`` if there is none."""
+        return self._call(timeout, "poll", default)
+
+    def take(self, *, timeout: float | None = None) -> codec.Value:
+        """Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
+        served in the order of their calls.
+
+        Raises SessionLost if the lease is lost while waiting, Overloaded if too many callers wait. A
+        cancelled call leaves the queue as it was; withdrawing may take up to a second.
+        """
+        return self._call(timeout, "take")
+
+    def peek(
+        self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> codec.Value:
+        """Returns the first element without removing it, or ``default`` if there is none."""
+        return self._call(timeout, "peek", default, read=read)
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of elements, without those on their way to a caller."""
+        return self._call(timeout, "size", read=read)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all elements at once. An element on its way to a caller does not return, even if that call
+        is cancelled.
+        """
+        return self._call(timeout, "clear")
+
+    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[codec.Value]:
+        """Iterates over the elements in their order, with ``for``, and leaves them in the queue. Each
+        page of up to 1,000 elements and 256 KiB is read at one moment.
+        """
+        return self._iterate(timeout, "elements", read=read)
+
+    def __iter__(self) -> Items[codec.Value]:
+        """Like :meth:`elements`."""
+        return self._iterate(None, "__aiter__")
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with queue.watch() as events``. An element that is offered or
+        returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
+        key is the element's index, which grows along the queue. The options are those of
+        :meth:`Map.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class Election(Handle):
+    """One leader at a time among all clients that campaign. Candidates lead in the order in which they came.
+
+    ``with client.election("name").campaign("node-1") as term:`` waits until this client leads, then runs
+    the block. ``term.lost`` becomes true if the client cannot reach the cluster for its session timeout,
+    and leaving the block raises SessionLost, or if another client ends the term, which raises Deposed; an
+    error that the block raises itself goes first. Leaving the block resigns.
+
+    ``term.term`` is the fencing token. Send it along with the leader's requests, and have their receivers
+    reject lower ones: only that stops a former leader that does not know yet that it was replaced.
+
+    A client may campaign several times at once; each is a candidate of its own. :meth:`observe` follows the
+    leaders.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            election = client.election("documented scheduler")
+            with election.campaign({"host": "node-1"}) as term:
+                leadership = election.leader()
+                assert leadership.term == term.term
+                assert leadership.leader.data == {"host": "node-1"}
+            assert election.leader() is None
+
+    main()
+    ```
+    """
+
+    def campaign(self, data: codec.Value = None, *, timeout: float | None = None) -> Entering[Term]:
+        """Campaigns and leads for a ``with`` block; see :class:`Election`. ``data`` is a value of at
+        most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does.
+        """
+        return self._enter(timeout, "campaign", data)
+
+    def stand(self, data: codec.Value = None, *, timeout: float | None = None) -> Term:
+        """Campaigns without a block: waits until this client leads, and returns the term, which is held until
+        it is released or lost. ``campaign`` is this and a block.
+
+        Raises SessionLost if the lease is lost while waiting, Deposed if the candidate is evicted, and
+        Overloaded if there are too many candidates. A cancelled call leaves no candidate behind, which may
+        take up to a second.
+        """
+        return self._obtain(timeout, "stand", data)
+
+    def resign(self, *, timeout: float | None = None) -> bool:
+        """Ends every term won through this handle, and returns whether there was one. Their blocks go on."""
+        return self._call(timeout, "resign")
+
+    def leader(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership | None:
+        """Returns the leader and its term, or None if there is no leader."""
+        return self._call(timeout, "leader", read=read)
+
+    def leadership(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership:
+        """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
+        candidates and 256 KiB, each at one moment.
+        """
+        return self._call(timeout, "leadership", read=read)
+
+    def observe(self, *, timeout: float | None = None) -> Items[Leadership]:
+        """Yields the current leadership and then every change of it, for ``for``. ``leader`` is None
+        while there is no leader. Raises what
+        watches do.
+        """
+        return self._iterate(timeout, "observe")
+
+    def watch(
+        self, *, position: Position | None = None, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with election.watch() as events``. Their kinds are
+        ``led``, whose value is a :class:`Leadership`, and ``vacant``. The options are those of
+        :meth:`Map.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", position=position, progress=progress, buffer_bytes=buffer_bytes
+        )
+
+    def anoint(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+        """Makes a candidate the leader at once, and deposes the current one. Returns False if the candidate
+        has left the election, as the methods below do.
+        """
+        return self._call(timeout, "anoint", candidate)
+
+    def promote(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+        """Makes a candidate the next to lead."""
+        return self._call(timeout, "promote", candidate)
+
+    def demote(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+        """Makes a candidate the last to lead. If it leads, it is deposed."""
+        return self._call(timeout, "demote", candidate)
+
+    def evict(self, candidate: Candidate | int, *, timeout: float | None = None) -> bool:
+        """Removes a candidate, whose campaign raises Deposed. If it leads, it is deposed."""
+        return self._call(timeout, "evict", candidate)
+
+
+class List(Handle):
+    """Elements by index, shared by all clients.
+
+    Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each call is
+    atomic, and access by index is fast in a list of millions, too. Other clients may insert and remove
+    elements at any time, so an index that you learned earlier may now be another element's.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            steps = client.list("documented steps")
+            steps.clear()
+            steps.extend(["wash", "rinse", "repeat"])
+            steps.insert(1, "soap")
+            assert [step for step in steps] == ["wash", "soap", "rinse", "repeat"]
+            assert steps.get(-1) == "repeat"
+            assert steps.index("rinse") == 2
+            assert steps.remove("soap")
+            assert steps.pop() == "repeat"
+            assert steps.size() == 2
+
+    main()
+    ```
+    """
+
+    def append(self, value: codec.Value, *, timeout: float | None = None) -> int:
+        """Appends ``value`` and returns the revision of the change."""
+        return self._call(timeout, "append", value)
+
+    def insert(self, index: int, value: codec.Value, *, timeout: float | None = None) -> int:
+        """Inserts ``value`` before the element at ``index``, like a Python list, and returns the revision of
+        the change.
+        """
+        return self._call(timeout, "insert", index, value)
+
+    def extend(self, values: Iterable[codec.Value], *, timeout: float | None = None) -> None:
+        """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
+        the call fails, the first commands may have taken effect.
+        """
+        return self._call(timeout, "extend", self._copied(values))
+
+    def get(self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None) -> codec.Value:
+        """Returns the element at ``index``. Raises IndexError if there is none."""
+        return self._call(timeout, "get", index, read=read)
+
+    def set(self, index: int, value: codec.Value, *, timeout: float | None = None) -> int:
+        """Replaces the element at ``index`` and returns the revision of the change. Raises IndexError if
+        there is none.
+        """
+        return self._call(timeout, "set", index, value)
+
+    def pop(self, index: int = -1, *, timeout: float | None = None) -> codec.Value:
+        """Removes the element at ``index`` and returns it. Raises IndexError if there is none. An element
+        whose bytes are no value is removed, too, but Unreadable is raised.
+        """
+        return self._call(timeout, "pop", index)
+
+    def remove(self, value: codec.Value, *, timeout: float | None = None) -> bool:
+        """Removes the first element that is ``value``. Returns False if there is none. It searches as
+        :meth:`index` does, and searches again if the element moved before it was removed.
+        """
+        return self._call(timeout, "remove", value)
+
+    def index(
+        self, value: codec.Value, start: int = 0, *, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> int | None:
+        """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
+        True differ; the order of dicts' keys does not matter.
+
+        Each query searches 2,000 elements at one moment, so an element that moves meanwhile may be missed.
+        For a value that contains a dict with several keys, the client reads the elements itself, like
+        :meth:`slice`.
+        """
+        return self._call(timeout, "index", value, start, read=read)
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of elements."""
+        return self._call(timeout, "size", read=read)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all elements, at once."""
+        return self._call(timeout, "clear")
+
+    def slice(
+        self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Items[codec.Value]:
+        """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
+        the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one moment.
+        If other clients insert or remove elements meanwhile, some elements may come twice or not at all.
+        """
+        return self._iterate(timeout, "slice", start, stop, read=read)
+
+    def __iter__(self) -> Items[codec.Value]:
+        """Iterates over all elements; see :meth:`slice`."""
+        return self._iterate(None, "__aiter__")
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with list.watch() as events``. Their kinds are
+        ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
+        moment. The options are those of :meth:`Map.watch`.
+
+        With ``initial``, the elements come first, as ``listed`` events. Changes among those that are already
+        listed may come in between. So a copy is true if it applies each event at its index, and takes
+        ``listed`` like ``inserted``.
+        """
+        return self._iterate(
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class WorkQueue(Handle):
+    """Tasks for workers. Each task is given to one worker at a time, until one completes it.
+
+    A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
+    dies, hangs as a whole or is cut off from the cluster, the lease ends and the next worker gets the task.
+    The former worker cannot complete it any more. So a task runs **at least once**: it may run twice if a
+    worker is lost before the cluster knows that the task is done. ``task.token`` is a fencing token: send it
+    along with changes outside the cluster, and reject lower tokens for the same task there.
+
+    Workers get tasks with a higher ``priority`` first, and those of equal priority in the order in which they
+    were submitted. A task that is returned takes its old place.
+
+    ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
+    that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` has one tried again.
+    Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
+    it is. Give it in every program: the first call creates the queue, even if it is a worker's.
+
+    A worker that is stopped, killed or cut off has not failed. But a task may be what ends its workers: if
+    ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.
+
+    Tasks are values like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
+    ``read`` sets how fresh an answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            jobs = client.work_queue("documented work")
+            jobs.submit("sweep")
+            jobs.submit("put out the fire", priority=10)
+            done = []
+            for task in jobs.work():
+                with task:  # completes it, or has it tried again if the block raises
+                    done.append(task.value)
+                if len(done) == 2:
+                    break
+            assert done == ["put out the fire", "sweep"]
+            assert (jobs.stats()).completed >= 2
+
+    main()
+    ```
+    """
+
+    def submit(
+        self, value: codec.Value, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> int:
+        """Adds a task and returns its id. Workers get it after ``delay`` seconds.
+
+        With ``ttl``, the task waits for a worker until that many seconds from now, and is then removed;
+        watches report ``expired``. It never ends early, but a worker may get it a little later. A worker that
+        has the task keeps it, and a dead letter stays. A task that returns after that time is removed.
+        """
+        return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl)
+
+    def submit_many(
+        self, values: Iterable[codec.Value], *, priority: int = 0, delay: float = 0.0,
+        ttl: float | None = None, timeout: float | None = None
+    ) -> list[int]:
+        """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
+        them or none.
+        """
+        return self._call(
+            timeout, "submit_many", self._copied(values), priority=priority, delay=delay, ttl=ttl
+        )
+
+    def work(
+        self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
+        timeout: float | None = None
+    ) -> Work:
+        """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
+        has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
+        block for each in a task group to work on several at once.
+
+        An error in a task's block ends the loop, too. Catch it around the block, so that one bad task does
+        not stop the worker.
+
+        The arguments are those of :meth:`take`. The iteration goes on after the client has lost its lease.
+        """
+        return self._iterate(timeout, "work", n, limit=limit, retry_in=retry_in)
+
+    def take(
+        self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
+    ) -> Task:
+        """Waits for a task and returns it. Waiting workers are served in the order of their calls.
+
+        After ``limit`` seconds another worker gets the task, although this one lives, unless it is finished
+        or :meth:`Task.extend` was called. Use it for work that may hang. ``retry_in`` is for blocks that
+        raise an error: the task is tried again after this many seconds, or becomes a dead letter if it is
+        None.
+
+        Raises SessionLost if the lease is lost while waiting, Overloaded if too many workers wait. A
+        cancelled call leaves the queue as it was, which may take up to a second.
+        """
+        return self._obtain(timeout, "take", limit=limit, retry_in=retry_in)
+
+    def try_take(
+        self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
+    ) -> Task | None:
+        """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
+        queue's limits permit none.
+        """
+        return self._obtain(timeout, "try_take", limit=limit, retry_in=retry_in)
+
+    def take_many(
+        self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0,
+        timeout: float | None = None
+    ) -> list[Task]:
+        """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
+        order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
+        """
+        return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in)
+
+    def complete_many(self, tasks: Iterable[Task], *, timeout: float | None = None) -> list[bool]:
+        """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
+        whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client.
+        """
+        return self._call(timeout, "complete_many", self._inners(tasks))
+
+    def set_limits(
+        self, *, rate: int | None = None, per: float = 1.0, burst: int | None = None,
+        running: int | None = None, timeout: float | None = None
+    ) -> None:
+        """Limits what all workers together get from now on, and replaces the former limits. None: no limit.
+
+        - ``rate`` tasks start in ``per`` seconds, at even intervals. Each attempt counts. After a pause,
+          ``burst`` tasks may start together: by default one, and those of another 50 ms.
+        - Workers have at most ``running`` tasks at once. 0 pauses the queue. Workers keep what they have.
+
+        Setting the same rate again does not let more tasks start, so each worker may call this.
+        """
+        return self._call(timeout, "set_limits", rate=rate, per=per, burst=burst, running=running)
+
+    def limits(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> WorkLimits:
+        """Returns what :meth:`set_limits` has set."""
+        return self._call(timeout, "limits", read=read)
+
+    def retry(self, id: int, *, timeout: float | None = None) -> bool:
+        """Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
+        to live. Returns False if the task is neither.
+        """
+        return self._call(timeout, "retry", id)
+
+    def remove(self, id: int, *, timeout: float | None = None) -> bool:
+        """Removes a task in any state. A worker that has it cannot complete it any more, but is not
+        interrupted. Returns False if there is no such task.
+        """
+        return self._call(timeout, "remove", id)
+
+    def get(self, id: int, *, read: ReadLevel | None = None, timeout: float | None = None) -> TaskInfo | None:
+        """Returns what is known of a task, or None if there is none, for example because it is completed."""
+        return self._call(timeout, "get", id, read=read)
+
+    def stats(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> WorkStats:
+        """Returns the numbers of tasks by state, and of waiting workers."""
+        return self._call(timeout, "stats", read=read)
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of tasks that are not completed, without the dead letters."""
+        return self._call(timeout, "size", read=read)
+
+    def clear(self, *, waiting_only: bool = False, timeout: float | None = None) -> int | None:
+        """Removes all tasks at once, also those that workers have, and the dead letters. Returns None.
+
+        With ``waiting_only`` it removes only ready and delayed tasks, and returns their number. It takes a
+        round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted meanwhile stay.
+        """
+        return self._call(timeout, "clear", waiting_only=waiting_only)
+
+    def tasks(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo]:
+        """Iterates over all tasks by id, with ``for``, dead letters included. Each page of up to 1,000
+        tasks and 256 KiB is read at one moment.
+        """
+        return self._iterate(timeout, "tasks", read=read)
+
+    def dead_letters(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo]:
+        """Like :meth:`tasks`, for those that are not tried any more."""
+        return self._iterate(timeout, "dead_letters", read=read)
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
+        ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
+        an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its
+        time to live ends; ``cleared`` means all. An event's key is the task's id. The options are those
+        of :meth:`Map.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class Permit(Held):
+    """Permits that this client holds until it releases them or loses its lease.
+
+    ``with permit:`` runs a block and then releases them; see :class:`Semaphore`. A permit can be
+    entered once.
+    """
+
+    @property
+    def count(self) -> int:
+        """The number of permits."""
+        return self._find().count
+
+
+class Semaphore(Handle, Acquirer[Permit]):
+    """A number of permits for all clients of the cluster, such as ten connections to a database.
+
+    ``with client.semaphore("name", permits=10):`` holds one permit for a block, and waits for it first
+    if none is free. ``with semaphore.acquire(3):`` holds three. Calls are served in their order:
+    one that wants many permits is not passed over by later ones that want few.
+
+    ``permits`` is their number if this call creates the semaphore; without it there is one. Another handle
+    must give the same number or none. :meth:`resize` changes the number later. Handles may then give the
+    first number, the present one or none.
+
+    If the client cannot reach the cluster for its session timeout, it loses its lease, and all of its
+    permits become free together: ``grant.lost`` is true then, and leaving the block raises SessionLost,
+    unless the block raised another error. Leaving the block releases the permits.
+
+    Each grant has a fencing token, ``permit.token``, higher than all earlier ones. Any task may hold several
+    grants, and only the grant itself releases its permits.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            connections = client.semaphore("documented connections", permits=3)
+            with connections, connections.acquire(2):
+                assert connections.available() == 0
+                assert connections.try_acquire() is None
+            assert connections.available() == 3
+
+    main()
+    ```
+    """
+
+    def acquire(self, permits: int = 1, *, timeout: float | None = None) -> Permit:
+        """Waits until this many permits are free and no earlier call waits for some, and takes them.
+
+        Raises TooFewPermits if the semaphore has fewer in all, SessionLost if the lease is lost while
+        waiting, and Overloaded if too many calls wait. A cancelled call leaves neither a request nor a grant
+        behind, which may take up to a second.
+        """
+        return self._obtain(timeout, "acquire", permits)
+
+    def try_acquire(self, permits: int = 1, *, timeout: float | None = None) -> Permit | None:
+        """Takes this many permits, or returns None if fewer are free or other calls wait. A cancelled call
+        leaves no grant behind.
+        """
+        return self._obtain(timeout, "try_acquire", permits)
+
+    def resize(self, permits: int, *, timeout: float | None = None) -> None:
+        """Sets the number of all permits. Those that are held stay held, even if they are more. A call that
+        waits for more than there are now raises TooFewPermits when its turn comes.
+        """
+        return self._call(timeout, "resize", permits)
+
+    def available(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns how many permits are free."""
+        return self._call(timeout, "available", read=read)
+
+    def counts(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> PermitCounts:
+        """Returns the numbers of all permits, of free ones, and of calls that wait."""
+        return self._call(timeout, "counts", read=read)
+
+    def holders(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[PermitHolder]:
+        """Iterates over the grants, with ``for``. Each page of up to 1,000 is read at one moment."""
+        return self._iterate(timeout, "holders", read=read)
+
+
+class ReadWriteLock(Handle):
+    """A lock for many readers or one writer at a time, among all clients of the cluster.
+
+    ``with client.read_write_lock("name").read():`` holds it for a block together with other readers,
+    and ``.write()`` alone. Requests are served in their order, so a writer waits only for those that came
+    before it: readers that come later wait until it is done. :meth:`WriteGrant.downgrade` turns a writer into
+    a reader.
+
+    If the client cannot reach the cluster for its session timeout, it loses its lease: ``grant.lost`` is
+    true then, and leaving the block raises SessionLost, unless the block raised another error. Leaving
+    the block releases the lock.
+
+    A writer's fencing token, ``grant.token``, is higher than those of all former holders. Send it along with
+    each write, and have the resource reject lower tokens than that of the last writer.
+
+    The lock is not reentrant: a thread that holds it for reading and asks to write waits for itself.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            prices = client.read_write_lock("documented prices")
+            with prices.read(), prices.read():
+                assert prices.write().try_acquire() is None
+            with prices.write() as grant:
+                assert prices.read().try_acquire() is None
+                grant.downgrade()
+                with prices.read():
+                    assert len([holder for holder in prices.holders()]) == 2
+
+    main()
+    ```
+    """
+
+    def read(self) -> ReadLock:
+        """The reading side, to acquire for a block or by calls."""
+        return self._open("read")
+
+    def write(self) -> WriteLock:
+        """The writing side, to acquire for a block or by calls."""
+        return self._open("write")
+
+    def holders(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[ReadWriteHolder]:
+        """Iterates over the holders, with ``for``. Each page of up to 1,000 is read at one moment."""
+        return self._iterate(timeout, "holders", read=read)
+
+
+class CounterMap(KeyedHandle):
+    """A signed 64-bit integer for each key, shared by all clients. It also serves as a multiset.
+
+    Keys are str, bytes or int, like those of a map. A key without an entry counts as 0. Numbers may be
+    negative, and a number that becomes 0 stays until :meth:`remove` or :meth:`remove_zeros`.
+
+    As a multiset, a key is an element and its number says how often it is there. :meth:`add_many` adds
+    elements, :meth:`discard` takes some away but never more than there are, :meth:`total` counts all of them,
+    and :meth:`most_common` lists the most frequent ones.
+
+    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. Each key lives in one of them, by its hash. Calls about one key are linearizable. A call about
+    several keys is atomic within a partition at most.
+
+    Watches report ``put`` with the new number, ``removed`` and ``cleared``.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. Numbers must be ints of 64 bits;
+    anything else raises TypeError. ``read`` sets how fresh an answer must be; the default is the handle's
+    level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            views = client.counter_map("documented views")
+            views.clear()
+            assert views.increment("home") == 1
+            assert views.add("about", 5) == 5
+            views.add_many(["home", "home", "help"])
+            assert views.get("home") == 3
+            assert [page for page in views.most_common(2)] == [("about", 5), ("home", 3)]
+            assert views.discard("about", 9) == 5
+            assert views.total() == 4
+
+    main()
+    ```
+    """
+
+    def get(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of ``key``; 0 if it has no entry."""
+        return self._call(timeout, "get", key, read=read)
+
+    def contains(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+        """Returns whether ``key`` has an entry, whose number may be 0."""
+        return self._call(timeout, "contains", key, read=read)
+
+    def get_many(
+        self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> dict[Key, int]:
+        """Returns the numbers of those ``keys`` that have entries. Each page of up to 1,000 keys of one
+        partition is read at one moment.
+        """
+        return self._call(timeout, "get_many", self._copied(keys), read=read)
+
+    def set(self, key: Key, n: int, *, timeout: float | None = None) -> int:
+        """Sets the number of ``key`` and returns the revision of the change."""
+        return self._call(timeout, "set", key, n)
+
+    def add(self, key: Key, n: int, *, timeout: float | None = None) -> int:
+        """Adds ``n``, which may be negative, to the number of ``key`` and returns the sum. Raises
+        OverflowRefused if it would not fit into 64 bits; the number is then unchanged.
+        """
+        return self._call(timeout, "add", key, n)
+
+    def increment(self, key: Key, *, timeout: float | None = None) -> int:
+        """Adds 1; see :meth:`add`."""
+        return self._call(timeout, "increment", key)
+
+    def decrement(self, key: Key, *, timeout: float | None = None) -> int:
+        """Subtracts 1; see :meth:`add`. The number may become negative, unlike with :meth:`discard`."""
+        return self._call(timeout, "decrement", key)
+
+    def get_and_add(self, key: Key, n: int, *, timeout: float | None = None) -> int:
+        """Adds ``n`` and returns the number before; see :meth:`add`."""
+        return self._call(timeout, "get_and_add", key, n)
+
+    def compare_and_set(self, key: Key, old: int, new: int, *, timeout: float | None = None) -> bool:
+        """Sets the number of ``key`` to ``new`` if it is ``old``. Returns whether it did. A missing entry
+        counts as 0.
+        """
+        return self._call(timeout, "compare_and_set", key, old, new)
+
+    def add_many(self, counts: Mapping[Key, int] | Iterable[Key], *, timeout: float | None = None) -> None:
+        """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
+        ``collections.Counter.update``.
+
+        A command changes up to 150 keys of one partition, all of them or none. Raises OverflowRefused like
+        :meth:`add`. If the call fails, some commands may have taken effect.
+        """
+        return self._call(timeout, "add_many", self._copied(counts))
+
+    def discard(self, key: Key, n: int = 1, *, timeout: float | None = None) -> int:
+        """Subtracts up to ``n``, from 1, from the number of ``key``, but leaves none below 0. Removes the
+        entry when its number becomes 0. Returns how much it subtracted: 0 if the number was not above 0.
+        """
+        return self._call(timeout, "discard", key, n)
+
+    def remove(self, key: Key, *, timeout: float | None = None) -> int | None:
+        """Removes the entry and returns its number, or None if there was no entry."""
+        return self._call(timeout, "remove", key)
+
+    def remove_zeros(self, *, timeout: float | None = None) -> int:
+        """Removes all entries whose number is 0 and returns how many. The time it takes depends on their
+        number only. A command removes up to 150 entries of one partition.
+        """
+        return self._call(timeout, "remove_zeros")
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of entries. Each partition is counted at its own moment."""
+        return self._call(timeout, "size", read=read)
+
+    def total(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the sum of all numbers, which may exceed 64 bits. Each partition is counted at its own
+        moment.
+        """
+        return self._call(timeout, "total", read=read)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all entries. Each partition is cleared at its own moment."""
+        return self._call(timeout, "clear")
+
+    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, int]]:
+        """Iterates over keys and numbers with ``for``, in no particular order. Each page of up to 1,000
+        entries of one partition is read at one moment. An entry that exists throughout comes exactly once;
+        one that is added or removed meanwhile may be missing.
+        """
+        return self._iterate(timeout, "items", read=read)
+
+    def most_common(
+        self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, int]]:
+        """Iterates over keys and numbers with ``for``, the highest number first, and ends after
+        ``limit`` entries (None: all). It reads only what it returns, and a page of each partition.
+
+        Each page is read at one moment. An entry whose number changes meanwhile may come twice or not at
+        all.
+        """
+        return self._iterate(timeout, "most_common", limit, read=read)
+
+    def least_common(
+        self, limit: int | None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, int]]:
+        """Like :meth:`most_common`, with the lowest number first."""
+        return self._iterate(timeout, "least_common", limit, read=read)
+
+
+class Multimap(Handle):
+    """Several values for each key, shared by all clients.
+
+    A key has each value once, and its values keep the order in which they were put. Keys and values are like
+    those of a map. 1, 1.0 and True are different values; the order of dicts' keys does not matter. Putting,
+    finding and removing a value takes as long in a key with a million values as in one with few.
+
+    It has 16 partitions, unless ``partitions`` (1 to 1,024) or ``pinned`` (one) says otherwise when it is
+    created. All values of a key live in one of them, by the key's hash. Calls about one key are linearizable.
+    A call about several keys is atomic within a partition at most.
+
+    Other clients may store bytes that are no value. Listings and watches give a ``quorate.Unreadable`` in
+    their place.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            mail = client.multimap("documented addresses")
+            mail.clear()
+            assert mail.put("ann", "ann@example.org")
+            assert mail.put("ann", "ann@example.com")
+            assert not mail.put("ann", "ann@example.org"), "she has it already"
+            assert mail.get("ann") == ["ann@example.org", "ann@example.com"]
+            assert mail.remove("ann", "ann@example.org")
+            assert mail.replace_values("ann", ["a@example.org"]) == 1
+            assert [item for item in mail.items()] == [("ann", "a@example.org")]
+            assert mail.remove_all("ann") == 1
+
+    main()
+    ```
+    """
+
+    def get(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> list[codec.Value]:
+        """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
+        values and 256 KiB are read at one moment; for more, see :meth:`values`.
+        """
+        return self._call(timeout, "get", key, read=read)
+
+    def values(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[codec.Value]:
+        """Iterates with ``for`` over the values of ``key``, in the order in which they were put. Each
+        page of up to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes
+        exactly once; one that is put or removed meanwhile may be missing.
+        """
+        return self._iterate(timeout, "values", key, read=read)
+
+    def count(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns how many values ``key`` has."""
+        return self._call(timeout, "count", key, read=read)
+
+    def contains(
+        self, key: Key, value: codec.Value, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> bool:
+        """Returns whether ``key`` has ``value``."""
+        return self._call(timeout, "contains", key, value, read=read)
+
+    def contains_key(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+        """Returns whether ``key`` has any value."""
+        return self._call(timeout, "contains_key", key, read=read)
+
+    def put(self, key: Key, value: codec.Value, *, timeout: float | None = None) -> bool:
+        """Adds ``value`` behind the other values of ``key``. Returns False if the key already had it; then
+        nothing changes.
+        """
+        return self._call(timeout, "put", key, value)
+
+    def put_many(self, items: Iterable[tuple[Key, codec.Value]], *, timeout: float | None = None) -> int:
+        """Puts pairs of keys and values in their order, like :meth:`put`, and returns how many were new. A
+        command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
+        commands may have taken effect.
+        """
+        return self._call(timeout, "put_many", self._copied(items))
+
+    def remove(self, key: Key, value: codec.Value, *, timeout: float | None = None) -> bool:
+        """Removes ``value`` from ``key``. Returns False if the key did not have it."""
+        return self._call(timeout, "remove", key, value)
+
+    def remove_all(self, key: Key, *, timeout: float | None = None) -> int:
+        """Removes all values of ``key`` at once, and returns how many it had."""
+        return self._call(timeout, "remove_all", key)
+
+    def replace_values(self, key: Key, values: Iterable[codec.Value], *, timeout: float | None = None) -> int:
+        """Removes all values of ``key``, puts these in their place, and returns how many it had.
+
+        That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
+        :meth:`put_many`; if the call fails, some may be missing.
+        """
+        return self._call(timeout, "replace_values", key, self._copied(values))
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of all values. Each partition is counted at its own moment."""
+        return self._call(timeout, "size", read=read)
+
+    def key_count(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of keys that have values. Each partition is counted at its own moment."""
+        return self._call(timeout, "key_count", read=read)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all values of all keys. Each partition is cleared at its own moment."""
+        return self._call(timeout, "clear")
+
+    def items(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates with ``for`` over pairs of a key and one of its values. The values of a key come one
+        after the other, in their order; the keys in no particular order. Pages are like those of
+        :meth:`values`.
+        """
+        return self._iterate(timeout, "items", read=read)
+
+    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+        """Iterates with ``for`` over the keys that have values, each once, in no particular order."""
+        return self._iterate(timeout, "keys", read=read)
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        initial: bool = False, previous: bool = True, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with multimap.watch() as events``. Their kinds are:
+
+        - ``put``: the key has one more value, ``event.value``.
+        - ``removed``: the key has lost a value, ``event.previous``.
+        - ``emptied``: all values of the key were removed at once.
+        - ``cleared``: all values of the partition were removed at once.
+
+        The options are those of :meth:`Map.watch`. Without ``previous``, events do not tell which value was
+        removed.
+        """
+        return self._iterate(
+            timeout, "watch", key, prefix=prefix, position=position, initial=initial, previous=previous,
+            progress=progress, buffer_bytes=buffer_bytes
+        )
+
+
+class Group(Handle):
+    """A group of clients that know each other: for service discovery, and for work among peers.
+
+    ``with client.group("web").join("web-1", {"port": 80}) as membership:`` is a member for a
+    block. All clients see the members and their metadata, and :meth:`watch` reports who joins and leaves. If
+    a client dies or cannot reach the cluster, the others see its member leave within its session timeout.
+
+    Members receive messages and acknowledge them: :meth:`send` to one, :meth:`send_any`, :meth:`send_all`.
+    Senders need not be members.
+
+    These are groups of your programs. A *Raft group* is something else: nodes that replicate a part of all
+    data. On the command line, this type is ``quorate client-group``, and ``quorate group`` is about Raft
+    groups.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            group = client.group("documented web servers")
+            with group.join("web-1", {"port": 8080}) as membership:
+                member = group.member("web-1")
+                assert (member.metadata, member.token) == ({"port": 8080}, membership.token)
+                membership.update({"port": 8081})
+                assert [(one.id, one.metadata["port"]) for one in group] == [("web-1", 8081)]
+            assert group.member("web-1") is None
+
+    main()
+    ```
+    """
+
+    def join(
+        self, id: Key, metadata: codec.Value = None, *, grace: float | None = None,
+        timeout: float | None = None
+    ) -> Membership:
+        """Joins the group and returns the membership, which is held until it is released or its lease is
+        lost.
+
+        ``id`` names the member, and ``metadata`` is a value of at most 64 KiB that all clients see. If
+        another client is the member ``id``, the call waits until that one leaves. So a program that was
+        killed can be restarted with its id at once, and joins when its former session has ended.
+
+        ``grace``: if the lease is lost, the member stays in the group for this many seconds, marked as lost.
+        If it joins again meanwhile, it gets the messages that wait for it. Without ``grace`` it leaves at
+        once.
+
+        A cancelled call leaves no member behind, which may take up to a second.
+        """
+        return self._obtain(timeout, "join", id, metadata, grace=grace)
+
+    def try_join(
+        self, id: Key, metadata: codec.Value = None, *, grace: float | None = None,
+        timeout: float | None = None
+    ) -> Membership | None:
+        """Like :meth:`join`, but returns None if another client is the member ``id``."""
+        return self._obtain(timeout, "try_join", id, metadata, grace=grace)
+
+    def member(
+        self, id: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Member | None:
+        """Returns a member, or None if there is none with that id."""
+        return self._call(timeout, "member", id, read=read)
+
+    def members(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Member]:
+        """Iterates over the members by id, with ``for``. Each page of up to 1,000 members and 256 KiB
+        is read at one moment.
+        """
+        return self._iterate(timeout, "members", read=read)
+
+    def __iter__(self) -> Items[Member]:
+        """Like :meth:`members`."""
+        return self._iterate(None, "__aiter__")
+
+    def forget(self, id: Key, *, timeout: float | None = None) -> bool:
+        """Removes a lost member before its grace period ends. Returns False if it is present, or no
+        member.
+        """
+        return self._call(timeout, "forget", id)
+
+    def send(self, id: Key, value: codec.Value, *, timeout: float | None = None) -> Reply | None:
+        """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
+        None if there is no such member, or if it leaves before.
+
+        The members' :meth:`Membership.receive` delivers the messages to one member in the order in which they
+        were sent. If the call is cancelled, or the sender's lease is lost, a message that no member has
+        received is not delivered.
+        """
+        return self._call(timeout, "send", id, value)
+
+    def send_any(self, value: codec.Value, *, timeout: float | None = None) -> Reply:
+        """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
+        that has waited longest, and to another one if that leaves before it acknowledges. Waits if there
+        is no member.
+        """
+        return self._call(timeout, "send_any", value)
+
+    def send_all(self, value: codec.Value, *, timeout: float | None = None) -> list[Reply]:
+        """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
+        the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
+        may reach the members in different orders.
+        """
+        return self._call(timeout, "send_all", value)
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with group.watch() as events``. An event's key is the member's
+        id, and its value the :class:`Member`. The kinds are ``joined``; ``updated``: it has new metadata;
+        ``lost``: its session ended and its grace period began; ``left``. The options are those of
+        :meth:`Map.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", position=position, initial=initial, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class SortedMap(Map):
+    """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
+    (strs by code point). It has all that :class:`Map` has, and finds neighbours, ranges and both ends.
+
+    A sorted map has one partition by default, so that each call sees and changes all entries at one moment:
+    :meth:`first`, :meth:`pop_first` and :meth:`append` are atomic, and cost the same for ten entries and for
+    a million. In return, one Raft group carries the whole load. With ``partitions`` (1 to 1,024), given when
+    the map is created, keys are spread over many groups by their hash. Calls about one key then scale as in a
+    map, but whatever concerns the order asks all partitions, each at its own moment.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            jobs = client.sorted_map("documented schedule")
+            jobs.clear()
+            jobs.put("2026-03-01 backup", "weekly")
+            jobs.put("2026-02-01 report", "monthly")
+            assert jobs.first() == ("2026-02-01 report", "monthly")
+            assert jobs.higher("2026-02-15") == ("2026-03-01 backup", "weekly")
+            assert [key for key, _ in jobs.prefix("2026-03")] == ["2026-03-01 backup"]
+            assert jobs.pop_first() == ("2026-02-01 report", "monthly")
+
+    main()
+    ```
+    """
+
+    def first(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> tuple[Key, codec.Value] | None:
+        """Returns the first key and its value, or None if the map is empty."""
+        return self._call(timeout, "first", read=read)
+
+    def last(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> tuple[Key, codec.Value] | None:
+        """Returns the last key and its value, or None if the map is empty."""
+        return self._call(timeout, "last", read=read)
+
+    def floor(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> tuple[Key, codec.Value] | None:
+        """Returns the entry of ``key``, or else the last one before it; None if there is none."""
+        return self._call(timeout, "floor", key, read=read)
+
+    def ceiling(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> tuple[Key, codec.Value] | None:
+        """Returns the entry of ``key``, or else the first one after it; None if there is none."""
+        return self._call(timeout, "ceiling", key, read=read)
+
+    def lower(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> tuple[Key, codec.Value] | None:
+        """Returns the last entry before ``key``, or None."""
+        return self._call(timeout, "lower", key, read=read)
+
+    def higher(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> tuple[Key, codec.Value] | None:
+        """Returns the first entry after ``key``, or None."""
+        return self._call(timeout, "higher", key, read=read)
+
+    def pop_first(self, *, timeout: float | None = None) -> tuple[Key, codec.Value] | None:
+        """Removes the first entry and returns its key and value, or None if the map is empty. A call that is
+        cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
+        earlier entry may be added meanwhile.
+        """
+        return self._call(timeout, "pop_first")
+
+    def pop_last(self, *, timeout: float | None = None) -> tuple[Key, codec.Value] | None:
+        """Removes the last entry and returns it; see :meth:`pop_first`."""
+        return self._call(timeout, "pop_last")
+
+    def append(
+        self, prefix: str | bytes, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        timeout: float | None = None
+    ) -> Key:
+        """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
+        ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix
+        are in the order of their calls. Some numbers may be left out.
+
+        ``ttl`` and ``session`` are as in :meth:`put`. If the call is cancelled, an entry of the session is
+        removed again. With several partitions, calls that overlap may become
+        visible in another order.
+        """
+        return self._call(timeout, "append", prefix, value, ttl=ttl, session=session)
+
+    def range(
+        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
+        is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
+
+        Entries are read in pages of up to 1,000 entries and 256 KiB, each at one moment; :meth:`pages` shows
+        them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
+        map is deleted meanwhile.
+        """
+        return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
+
+    def prefix(
+        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
+        :meth:`range`.
+        """
+        return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
+
+    def pages(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Items[Page[tuple[Key, codec.Value]]]:
+        """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
+        ``position`` at which it shows the map: all changes of every partition up to there, and no later
+        one. An empty range has one page.
+        """
+        return self._iterate(
+            timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
+        )
+
+    def items(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates over all keys and values in order; see :meth:`range`."""
+        return self._iterate(timeout, "items", read=read)
+
+    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+        """Iterates over the keys in order; see :meth:`range`."""
+        return self._iterate(timeout, "keys", read=read)
+
+    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[codec.Value]:
+        """Iterates over the values in the order of their keys; see :meth:`range`."""
+        return self._iterate(timeout, "values", read=read)
+
+    def count(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
+    ) -> int:
+        """Returns the number of entries of a range, or of a prefix. It reads their keys, in pages like those
+        of :meth:`range`; :meth:`size` counts all entries without that.
+        """
+        return self._call(timeout, "count", start, end, prefix=prefix, read=read)
+
+    def remove_range(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: float | None = None
+    ) -> int:
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix. Returns how many it
+        removed. Raises ValueError without an argument: see :meth:`clear`.
+
+        Each entry is removed at its own moment, so others may see a part of the range. An entry that is added
+        meanwhile may stay. If the call fails or is cancelled, some entries may have been removed. The key
+        space, ``client.kv``, removes a range at one moment.
+        """
+        return self._call(timeout, "remove_range", start, end, prefix=prefix)
+
+
+class SortedSet(Set):
+    """A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
+    point). It has all that :class:`Set` has, and finds neighbours, ranges and both ends.
+
+    Like a sorted map, it has one partition by default, so that each call sees and changes all elements at one
+    moment. With ``partitions`` (1 to 1,024), given when the set is created, elements are spread over many
+    groups; see :class:`SortedMap`.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            ports = client.sorted_set("documented ports")
+            ports.clear()
+            ports.add_all([7402, 7400, 7401])
+            assert ports.first() == 7400
+            assert ports.higher(7400) == 7401
+            assert [port for port in ports.range(reverse=True, limit=2)] == [7402, 7401]
+            assert ports.pop_last() == 7402
+
+    main()
+    ```
+    """
+
+    def first(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Key | None:
+        """Returns the first element, or None if the set is empty."""
+        return self._call(timeout, "first", read=read)
+
+    def last(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Key | None:
+        """Returns the last element, or None if the set is empty."""
+        return self._call(timeout, "last", read=read)
+
+    def floor(
+        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Key | None:
+        """Returns ``element`` if the set has it, or else the last one before it; None if there is none."""
+        return self._call(timeout, "floor", element, read=read)
+
+    def ceiling(
+        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Key | None:
+        """Returns ``element`` if the set has it, or else the first one after it; None if there is none."""
+        return self._call(timeout, "ceiling", element, read=read)
+
+    def lower(
+        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Key | None:
+        """Returns the last element before ``element``, or None."""
+        return self._call(timeout, "lower", element, read=read)
+
+    def higher(
+        self, element: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Key | None:
+        """Returns the first element after ``element``, or None."""
+        return self._call(timeout, "higher", element, read=read)
+
+    def pop_first(self, *, timeout: float | None = None) -> Key | None:
+        """Removes the first element and returns it, or None if the set is empty. A call that is cancelled, or
+        fails without an outcome, may have removed the element. With several partitions, an earlier element
+        may be added meanwhile.
+        """
+        return self._call(timeout, "pop_first")
+
+    def pop_last(self, *, timeout: float | None = None) -> Key | None:
+        """Removes the last element and returns it; see :meth:`pop_first`."""
+        return self._call(timeout, "pop_last")
+
+    def append(self, prefix: str | bytes, *, ttl: float | None = None, timeout: float | None = None) -> Key:
+        """Adds a new element and returns it: ``prefix`` and a number of 16 digits. Numbers only grow and are
+        never used again; see :meth:`SortedMap.append`.
+        """
+        return self._call(timeout, "append", prefix, ttl=ttl)
+
+    def range(
+        self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[Key]:
+        """Iterates over the elements from ``start`` to before ``end``, in order, with ``for``. None is
+        no bound. ``limit`` is the most elements to return. ``reverse`` begins with the last one.
+
+        Elements are read in pages of up to 1,000, each at one moment; :meth:`pages` shows them with their
+        positions. An element that exists throughout comes exactly once. Raises Deleted if the set is deleted
+        meanwhile.
+        """
+        return self._iterate(timeout, "range", start, end, limit=limit, reverse=reverse, read=read)
+
+    def prefix(
+        self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[Key]:
+        """Iterates over the elements that begin with ``prefix`` and are of its type, like :meth:`range`."""
+        return self._iterate(timeout, "prefix", prefix, limit=limit, reverse=reverse, read=read)
+
+    def pages(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Items[Page[Key]]:
+        """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
+        ``position`` at which it shows the set: all changes of every partition up to there, and no later
+        one. An empty range has one page.
+        """
+        return self._iterate(
+            timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
+        )
+
+    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+        """Iterates over all elements in order; see :meth:`range`."""
+        return self._iterate(timeout, "elements", read=read)
+
+    def count(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
+    ) -> int:
+        """Returns the number of elements of a range, or of a prefix. It reads them, in pages like those of
+        :meth:`range`; :meth:`size` counts all elements without that.
+        """
+        return self._call(timeout, "count", start, end, prefix=prefix, read=read)
+
+    def remove_range(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: float | None = None
+    ) -> int:
+        """Removes the elements from ``start`` to before ``end``, or those with a prefix. Returns how many it
+        removed. Raises ValueError without an argument: see :meth:`clear`.
+
+        Up to 200 elements of a partition disappear at one moment, and more of them in parts. An element that
+        is added meanwhile may stay. If the call fails or is cancelled, some elements may have been
+        removed.
+        """
+        return self._call(timeout, "remove_range", start, end, prefix=prefix)
+
+
+class Latch(Handle):
+    """A count that clients count down, while others wait until it is 0: "go on when all five have started".
+
+    ``count`` is the first count if this call creates the latch; without it that is 1. Another handle must
+    give the same number or none. A latch stays open once its count is 0, until :meth:`reset`.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            started = client.latch("documented start", count=2)
+            started.reset()
+            assert started.count_down() == 1
+            assert started.count_down() == 0
+            started.wait()
+
+    main()
+    ```
+    """
+
+    def count_down(self, n: int = 1, *, timeout: float | None = None) -> int:
+        """Lowers the count by ``n``, but not below 0, and returns what is left. At 0, all waiting calls
+        return.
+        """
+        return self._call(timeout, "count_down", n)
+
+    def wait(self, *, timeout: float | None = None) -> None:
+        """Waits until the count is 0.
+
+        Raises SessionLost if the lease is lost while waiting, and Overloaded if too many calls wait. A
+        cancelled call leaves nothing behind, which may take up to a second.
+        """
+        return self._call(timeout, "wait")
+
+    def count(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the count."""
+        return self._call(timeout, "count", read=read)
+
+    def reset(self, count: int | None = None, *, timeout: float | None = None) -> None:
+        """Sets the count, by default to the first one. Calls that wait go on waiting, unless it is 0."""
+        return self._call(timeout, "reset", count)
+
+
+class Barrier(Handle):
+    """A place where a number of parties wait for each other. Any call is a party, also several of one client.
+
+    :meth:`wait` returns once ``parties`` calls wait, and the next ones wait for each other again.
+    :meth:`enter` and ``leave`` are for work in rounds: all begin together, and all have finished before any
+    goes on.
+
+    ``parties`` is their number if this call creates the barrier; without it that is 2. Another handle must
+    give the same number or none.
+
+    If the session of a client ends while it waits, the others would wait in vain. So the barrier is then
+    *broken*: all waiting calls raise BrokenBarrier, and so do later ones until :meth:`reset`. A cancelled
+    call breaks nothing. Rounds are never broken: a party that is lost has left.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            barrier = client.barrier("documented meeting", parties=1)
+            assert barrier.wait() == 0
+            with barrier.enter() as round:
+                print("all have begun", round.token)
+            print("all have finished")
+
+    main()
+    ```
+    """
+
+    def wait(self, *, timeout: float | None = None) -> int:
+        """Waits until all parties wait, and returns the arrival number: 0 for the first one, ``parties - 1``
+        for the last. Use it to let one of them do what has to be done once.
+
+        Raises BrokenBarrier, SessionLost if the lease is lost while waiting, and Overloaded if too many calls
+        wait. A cancelled call no longer counts as a party, which may take up to a second.
+        """
+        return self._call(timeout, "wait")
+
+    def enter(self, *, timeout: float | None = None) -> Round:
+        """Waits until all parties have entered, and returns this client's part in the round.
+
+        While a round runs, calls wait for the next one. Raises what :meth:`wait` does, but BrokenBarrier. A
+        cancelled call leaves no party behind, which may take up to a second.
+        """
+        return self._obtain(timeout, "enter")
+
+    def abort(self, *, timeout: float | None = None) -> None:
+        """Breaks the barrier: all calls of :meth:`wait` raise BrokenBarrier until :meth:`reset`."""
+        return self._call(timeout, "abort")
+
+    def reset(self, *, timeout: float | None = None) -> None:
+        """Repairs the barrier. Calls that wait raise BrokenBarrier."""
+        return self._call(timeout, "reset")
+
+    def parties(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int | None:
+        """Returns how many parties the barrier needs, or None if it does not exist."""
+        return self._call(timeout, "parties", read=read)
+
+    def waiting(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns how many calls of :meth:`wait` wait."""
+        return self._call(timeout, "waiting", read=read)
+
+    def broken(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+        """Returns whether the barrier is broken."""
+        return self._call(timeout, "broken", read=read)
+
+
+class IdGenerator(Handle):
+    """Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the generator
+    is deleted, the next one of its name goes on behind them.
+
+    The handle fetches ``block`` ids at once, by default 1,000, and :meth:`next` returns most of them without
+    waiting for the cluster. So keep the handle. Ids that it has not returned are lost with it, and ids of
+    several clients are not in the order of the calls. ``block=1`` gives ids without gaps, in the order of the
+    calls.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            orders = client.id_generator("documented orders")
+            first, second = orders.next(), orders.next()
+            assert second == first + 1
+            assert len(orders.take(500)) == 500
+
+    main()
+    ```
+    """
+
+    def next(self, *, timeout: float | None = None) -> int:
+        """Returns an id that no other call gets.
+
+        The call that takes the middle of a block fetches the next one, so that calls of other threads
+        need not wait. If the call is cancelled, its id is not used.
+        """
+        return self._call(timeout, "next")
+
+    def take(self, count: int, *, timeout: float | None = None) -> range:
+        """Returns ``count`` ids that follow one another, and are higher than those of all calls that ended
+        before, apart from blocks that clients have fetched. Always waits for the cluster.
+        """
+        return self._call(timeout, "take", count)
+
+    def last(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the highest id that any client has taken, or 0 if there is none. Clients may not have used
+        it yet.
+        """
+        return self._call(timeout, "last", read=read)
+
+
+class Log(Handle):
+    """Entries in the order of their appends, which all clients can read, and read again.
+
+    An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
+    goes on with each new entry. :meth:`consume` does so for a named consumer, whose position the cluster
+    remembers: after a restart of the program, or of the whole cluster, it goes on where it stopped.
+
+    A log grows until it is trimmed: :meth:`retain` limits the number, the size or the age of the entries, and
+    :meth:`trim` removes the first ones. Neither waits for slow consumers. A consumer that has missed entries
+    raises :class:`EntriesMissed`, which says how many, and can then go on.
+
+    Values are like a map's. Every call waits for the cluster and raises ``QuorateError`` if that fails.
+    ``read`` sets how fresh an answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            log = client.log("documented log")
+            first = log.append("door opened")
+            log.append_many(["light on", "light off"])
+            assert [entry.value for entry in log.read(first + 1)] == ["light on", "light off"]
+            for entry in log.consume("auditor"):
+                print(entry.index, entry.value)
+                if entry.value == "light off":
+                    break
+            log.save("auditor", entry.index + 1)
+            log.retain(entries=1000, age=86_400)
+
+    main()
+    ```
+    """
+
+    def append(self, value: codec.Value, *, timeout: float | None = None) -> int:
+        """Appends an entry and returns its index."""
+        return self._call(timeout, "append", value)
+
+    def append_many(self, values: Iterable[codec.Value], *, timeout: float | None = None) -> list[int]:
+        """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
+        and 1 MiB, all of them side by side or none.
+        """
+        return self._call(timeout, "append_many", self._copied(values))
+
+    def get(
+        self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> LogEntry | None:
+        """Returns an entry, or None if it is removed or not there yet."""
+        return self._call(timeout, "get", index, read=read)
+
+    def read(
+        self, from_: int = 0, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[LogEntry]:
+        """Iterates over the entries from the index ``from_`` to the end, with ``for``. Begins with the
+        first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
+        meanwhile.
+        """
+        return self._iterate(timeout, "read", from_, read=read)
+
+    def tail(self, from_: int | None = None, *, timeout: float | None = None) -> Items[LogEntry]:
+        """Like :meth:`read`, and goes on with new entries as they are appended. Raises EntriesMissed if it
+        reads too slowly, Deleted if the log is deleted while it waits, and Compacted if the cluster is
+        restored from a backup.
+
+        ``from_`` None: only with entries that are appended after the loop has begun, which may be later than
+        this call. To miss none from a certain moment on, pass ``(log.info()).next`` of that moment.
+        """
+        return self._iterate(timeout, "tail", from_)
+
+    def consume(self, consumer: str, from_: int = 0, *, timeout: float | None = None) -> Items[LogEntry]:
+        """Like :meth:`tail`, from the saved position of a consumer; a new one begins at ``from_``.
+
+        Asking for the next entry means that the last one is done. The position is saved whenever the consumer
+        has read everything, and after 100 entries. So a consumer that stops gets up to 100 entries again;
+        :meth:`save` saves an exact position. Use one consumer of a name at a time, for example under a lock:
+        two of them both get every entry.
+
+        Raises EntriesMissed once if entries were removed unread. Iterate again to go on behind them. If the
+        cluster is restored from a backup, the consumer goes on at the position that was saved there.
+        """
+        return self._iterate(timeout, "consume", consumer, from_)
+
+    def save(self, consumer: str, next: int, *, back: bool = False, timeout: float | None = None) -> None:
+        """Saves the index of the next entry that a consumer wants. A lower one than before is ignored, unless
+        ``back`` is true: then the consumer gets entries again.
+        """
+        return self._call(timeout, "save", consumer, next, back=back)
+
+    def saved(
+        self, consumer: str, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> int | None:
+        """Returns the saved position of a consumer, or None if there is no such consumer."""
+        return self._call(timeout, "saved", consumer, read=read)
+
+    def consumers(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[str, int]]:
+        """Iterates over the names of all consumers and their saved positions, with ``for``."""
+        return self._iterate(timeout, "consumers", read=read)
+
+    def forget(self, consumer: str, *, timeout: float | None = None) -> bool:
+        """Removes a consumer. Returns False if there is none of this name."""
+        return self._call(timeout, "forget", consumer)
+
+    def trim(self, before: int, *, timeout: float | None = None) -> None:
+        """Removes all entries before an index."""
+        return self._call(timeout, "trim", before)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all entries. Indexes and consumers go on."""
+        return self._call(timeout, "clear")
+
+    def retain(
+        self, *, entries: int | None = None, size: int | None = None, age: float | None = None,
+        timeout: float | None = None
+    ) -> None:
+        """Sets what the log keeps at most from now on: a number of entries, the size of their values in
+        bytes, and their age in seconds; None: no limit. The first entries are removed when one of these is
+        exceeded. Size and age may be exceeded by 3 % for a while, and the last entry is never too large.
+        """
+        return self._call(timeout, "retain", entries=entries, size=size, age=age)
+
+    def info(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> LogInfo:
+        """Returns where the log begins and ends, its size and its limits."""
+        return self._call(timeout, "info", read=read)
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of entries."""
+        return self._call(timeout, "size", read=read)
+
+    def watch(
+        self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on: ``with log.watch() as events``. An entry that is appended is
+        ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are
+        removed. The options are those of :meth:`Map.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", position=position, initial=initial, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class Machine(Handle):
+    """A replicated state machine of your own class; see :class:`StateMachine`.
+
+    ``kind`` is the class, or its name, which stands for its version 1; ``"Seats:2"`` is another one. The
+    nodes must have it: ``quorate serve --machine MODULE``. The first call creates the machine. With a class
+    of a higher ``VERSION`` than the machine's, the first call upgrades it, once all nodes know that version.
+    Without ``kind`` you use the machine as it is.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    command takes effect exactly once, however often the client has to send it. ``CommandRefused`` has the
+    reason that the machine gave. ``read`` sets how fresh the answer to a query must be; the default is the
+    handle's level.
+    """
+
+    def call(self, command: str, *arguments: codec.Value, timeout: float | None = None) -> Any:
+        """Runs the command with this name, and returns its result."""
+        return self._call(timeout, "call", command, *arguments)
+
+    def ask(
+        self, query: str, *arguments: codec.Value, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Any:
+        """Returns the result of the query with this name, or None if the machine does not exist."""
+        return self._call(timeout, "ask", query, *arguments, read=read)
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches what the machine emits from now on: ``with machine.watch() as events``. All events
+        are of the kind ``put``. The options are those of :meth:`Map.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", key, prefix=prefix, position=position, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class Tree(Handle):
+    """Nodes by path, such as ``/config/db``, each with a value and any number of children.
+
+    A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text without
+    slashes and zero bytes, but not ``.`` and ``..``. The top, ``/``, always exists and has no value. Values
+    are those of a map.
+
+    A node made with ``session=True`` lives as long as this client's session, like such an entry of a map, and
+    has no children. With ``sequential=True`` the cluster adds a new number to the name. Programs written for
+    ZooKeeper build locks and elections from both; Quorate has types of their own for these.
+
+    The whole tree is in one Raft group, so calls take effect one after the other. They cost the same at any
+    depth.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            tree = client.tree("documented tree")
+            tree.clear()
+            tree.create("/config/db/port", 5432, recursive=True)
+            assert tree.get("/config/db/port") == 5432
+            assert [name for name in tree.children("/config")] == ["db"]
+            worker = tree.create("/config/worker-", sequential=True, session=True)
+            assert worker.startswith("/config/worker-0")  # and a number
+            assert tree.remove("/config", recursive=True)
+
+    main()
+    ```
+    """
+
+    def create(
+        self, path: str, value: codec.Value = None, *, recursive: bool = False, session: bool = False,
+        sequential: bool = False, timeout: float | None = None
+    ) -> str | None:
+        """Creates a node and returns its path, or None if it exists.
+
+        - ``recursive`` also creates the nodes above it that are missing, with the value None. Otherwise
+          NoParent is raised if the node above does not exist.
+        - ``session``: the node ends with this client's session. The call raises SessionLost if the lease is
+          lost meanwhile. If it is cancelled, the node is removed again.
+        - ``sequential`` adds a number of 16 digits to the path, so that the node is always new. Numbers only
+          grow in a tree, and are never used again; some may be left out.
+        """
+        return self._call(
+            timeout, "create", path, value, recursive=recursive, session=session, sequential=sequential
+        )
+
+    def put(
+        self, path: str, value: codec.Value, *, recursive: bool = False, timeout: float | None = None
+    ) -> int:
+        """Sets the value of a node, or creates the node with it, and returns the value's revision.
+        ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
+
+        The node changes at one moment. A new node takes a second request: the first one finds that there is
+        nothing to set. If other clients remove and create the node in between, the call begins anew.
+        """
+        return self._call(timeout, "put", path, value, recursive=recursive)
+
+    def get(
+        self, path: str, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> codec.Value:
+        """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
+        are no value.
+        """
+        return self._call(timeout, "get", path, default, read=read)
+
+    def entry(
+        self, path: str, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Entry | None:
+        """Returns the value of a node with its revisions, or None if there is no such node."""
+        return self._call(timeout, "entry", path, read=read)
+
+    def contains(self, path: str, *, read: ReadLevel | None = None, timeout: float | None = None) -> bool:
+        """Returns whether the node exists."""
+        return self._call(timeout, "contains", path, read=read)
+
+    def set(
+        self, path: str, value: codec.Value, *, revision: int | None = None, timeout: float | None = None
+    ) -> int | None:
+        """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
+        value still has it. Returns None if nothing was changed. The node's session stays.
+        """
+        return self._call(timeout, "set", path, value, revision=revision)
+
+    def remove(
+        self, path: str, *, recursive: bool = False, revision: int | None = None,
+        timeout: float | None = None
+    ) -> bool:
+        """Removes a node, with ``revision`` only if its value still has it. Returns whether it did.
+
+        ``recursive`` also removes all nodes below. Otherwise HasChildren is raised if there are any. Up to
+        150 nodes disappear at one moment; more of them in parts, from the end, so that no node is ever
+        without its parent. If the call fails or is cancelled then, some may have been removed.
+        """
+        return self._call(timeout, "remove", path, recursive=recursive, revision=revision)
+
+    def children(
+        self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[str]:
+        """Iterates over the names of the nodes right below ``path``, in order, with ``for``. Each page
+        of up to 1,000 is read at one moment. There are none if the node does not exist.
+        """
+        return self._iterate(timeout, "children", path, read=read)
+
+    def nodes(
+        self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[str, codec.Value]]:
+        """Iterates over the paths and values of a node and all nodes below it: each node before its children,
+        and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment.
+        """
+        return self._iterate(timeout, "nodes", path, read=read)
+
+    def size(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns the number of nodes."""
+        return self._call(timeout, "size", read=read)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all nodes at once."""
+        return self._call(timeout, "clear")
+
+    def watch(
+        self, path: str = "/", *, position: Position | None = None, initial: bool = False,
+        previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
+        timeout: float | None = None
+    ) -> Watch:
+        """Watches a node and all nodes below it; see :class:`Watch`. The path is
+        the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
+
+        ``initial`` first lists the existing nodes as ``listed`` events. The other options are those of a
+        map's :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
+        """
+        return self._iterate(
+            timeout, "watch", path, position=position, initial=initial, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class Kv(Handle):
+    """Entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
+    revisions, and leases.
+
+    Keys and values are those of a map, and keys have the order of a sorted map. The whole key space is in one
+    Raft group, so all calls take effect one after the other. Each change has a *revision*, a number that only
+    grows. Some numbers are left out. The changes of a transaction have the same revision.
+
+    Every earlier revision can be read until the history is compacted: with :meth:`compact`, or by itself with
+    :meth:`keep_history`. Without either, the history grows with every change. Reading an earlier revision
+    than the oldest one raises ``Compacted``, which names that one. So does a revision from before the key
+    space was created, such as one of a deleted key space of the same name.
+
+    Use a map where no transactions or earlier revisions are needed: it spreads its load over many groups.
+
+    Every call waits for the cluster and raises ``QuorateError`` if that fails. While the session lives, a
+    write takes effect exactly once, however often the client has to send it. ``read`` sets how fresh an
+    answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+    from quorate import Check, Get, Put
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            settings = client.kv("documented settings")
+            seen = settings.put("mode", "green")
+            result = settings.transact(
+                [Check("mode", revision=seen)],
+                [Put("mode", "blue"), Put("changed by", "ann")],
+                [Get("mode")],
+            )
+            assert result.held
+            assert settings.get("mode") == "blue"
+            assert settings.get("mode", revision=seen) == "green"
+
+    main()
+    ```
+    """
+
+    def get(
+        self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> codec.Value:
+        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
+        that revision. Raises Unreadable if the stored bytes are no value.
+        """
+        return self._call(timeout, "get", key, default, revision=revision, read=read)
+
+    def entry(
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> KvEntry | None:
+        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
+        was at that revision.
+        """
+        return self._call(timeout, "entry", key, revision=revision, read=read)
+
+    def contains(
+        self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> bool:
+        """Returns whether ``key`` has an entry, or had one at ``revision``."""
+        return self._call(timeout, "contains", key, revision=revision, read=read)
+
+    def put(
+        self, key: Key, value: codec.Value, *, lease: Numbered | int | None = None,
+        timeout: float | None = None
+    ) -> int:
+        """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
+        entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
+        ended.
+        """
+        return self._call(timeout, "put", key, value, lease=lease)
+
+    def put_if_absent(
+        self, key: Key, value: codec.Value, *, lease: Numbered | int | None = None,
+        timeout: float | None = None
+    ) -> bool:
+        """Sets the entry if there is none. Returns whether it did."""
+        return self._call(timeout, "put_if_absent", key, value, lease=lease)
+
+    def replace(
+        self, key: Key, value: codec.Value, *, revision: int, lease: Numbered | int | None = None,
+        timeout: float | None = None
+    ) -> bool:
+        """Sets the entry if it still has ``revision``. Returns whether it did."""
+        return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
+
+    def remove(self, key: Key, *, revision: int | None = None, timeout: float | None = None) -> bool:
+        """Removes the entry if there is one, with ``revision`` only if it still has that. Returns whether it
+        did.
+        """
+        return self._call(timeout, "remove", key, revision=revision)
+
+    def transact(
+        self, checks: Iterable[Check], then: Iterable[AnyStep], otherwise: Iterable[AnyStep] = (), *,
+        timeout: float | None = None
+    ) -> TransactionResult:
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
+        moment. Without checks it runs ``then``.
+
+        Steps are :class:`Put`, :class:`Remove` and :class:`Get`, and each sees what the earlier ones did. A
+        transaction has up to 128 checks and steps, 1 MiB of values and 8 ranges, from which it reads up to
+        1,000 entries. It raises TooLarge beyond that, CommandRefused if a lease has ended, and Overloaded for
+        a moment if thousands of entries of a range were removed just now. Then nothing has changed.
+
+            kv.transact([Check("mode", revision=seen)], [Put("mode", "blue"), Put("by", "ann")])
+        """
+        return self._call(
+            timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
+        )
+
+    def range(
+        self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
+        limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
+        is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
+
+        All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
+        are read in pages, so Compacted is raised if that revision is compacted meanwhile.
+        """
+        return self._iterate(
+            timeout, "range", start, end, revision=revision, limit=limit, reverse=reverse, read=read
+        )
+
+    def prefix(
+        self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
+        :meth:`range`.
+        """
+        return self._iterate(
+            timeout, "prefix", prefix, revision=revision, limit=limit, reverse=reverse, read=read
+        )
+
+    def pages(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, limit: int | None = None, reverse: bool = False,
+        read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[Page[tuple[Key, KvEntry]]]:
+        """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
+        All pages show the same revision, ``page.position.revision(0)``. An empty range has one page.
+        """
+        return self._iterate(
+            timeout, "pages", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
+            read=read
+        )
+
+    def items(
+        self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[tuple[Key, codec.Value]]:
+        """Iterates over all keys and values in order; see :meth:`range`."""
+        return self._iterate(timeout, "items", revision=revision, read=read)
+
+    def keys(
+        self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[Key]:
+        """Iterates over the keys in order; see :meth:`range`."""
+        return self._iterate(timeout, "keys", revision=revision, read=read)
+
+    def size(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> int:
+        """Returns the number of all entries, or of those in a range or with a prefix, now or at
+        ``revision``.
+        """
+        return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
+
+    def remove_range(
+        self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
+        timeout: float | None = None
+    ) -> bool:
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment however
+        many there are. Returns whether there were any. Raises ValueError without an argument: see
+        :meth:`clear`.
+
+        Watches report up to eight entries one by one, and more of them as one ``range_removed`` event.
+        """
+        return self._call(timeout, "remove_range", start, end, prefix=prefix)
+
+    def clear(self, *, timeout: float | None = None) -> None:
+        """Removes all entries at one moment. Earlier revisions can still be read."""
+        return self._call(timeout, "clear")
+
+    def grant(self, ttl: float | None = None, *, timeout: float | None = None) -> KvLease:
+        """Returns a new lease, for entries that are removed when it ends. Without ``ttl`` it lasts as long as
+        this client's session; otherwise it ends ``ttl`` seconds after the last :meth:`KvLease.renew`.
+
+            with kv.grant() as lease:
+                kv.put("servers/a", "10.0.0.1:80", lease=lease)
+                ...
+
+        A cancelled call leaves no lease of the session behind. Raises SessionLost if the session is lost
+        meanwhile.
+        """
+        return self._obtain(timeout, "grant", ttl)
+
+    def lease(self, number: int) -> KvLease:
+        """Returns the lease with that number, which any client may have been granted. Does no I/O."""
+        return self._open("lease", number)
+
+    def leases(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[int]:
+        """Iterates over the numbers of all leases, oldest first."""
+        return self._iterate(timeout, "leases", read=read)
+
+    def compact(self, revision: int, *, timeout: float | None = None) -> None:
+        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
+        can begin there. Does nothing if that is so already. Raises CommandRefused for a later revision
+        than the present one.
+        """
+        return self._call(timeout, "compact", revision)
+
+    def keep_history(self, seconds: float | None, *, timeout: float | None = None) -> None:
+        """Sets for how many seconds earlier revisions are kept. The key space then compacts itself, a little
+        later. None: only :meth:`compact` removes revisions.
+        """
+        return self._call(timeout, "keep_history", seconds)
+
+    def history(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> KvHistory:
+        """Returns which revisions can be read."""
+        return self._call(timeout, "history", read=read)
+
+    def watch(
+        self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
+        position: Position | None = None, initial: bool = False, previous: bool = False,
+        progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on; see :class:`Watch`.
+
+        ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
+        first change. Raises Compacted if the history begins later or the key space no longer exists, and
+        BadPosition if it was deleted and created again since. The other options are those of a map's
+        :meth:`~quorate.primitives.handles.watching.KeyedHandle.watch`.
+
+        Besides a map's events there is ``range_removed``: many entries were removed at once. Its value is a
+        :class:`KeyRange`, which says of each key whether it was among them: ``if key in event.value``. A
+        watch of a key or a prefix gets this event only if the range has such keys.
+        """
+        return self._iterate(
+            timeout, "watch", key, prefix=prefix, revision=revision, position=position, initial=initial,
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes
+        )
+
+
+class Etcd(Handle):
+    """The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and the
+    same revisions.
+
+    Nodes that serve etcd's API use the key space of a namespace that is called ``etcd``, as by default here.
+    Its revisions are etcd's: the first change has revision 2, and each call that changes something adds 1.
+    Texts that are given as keys and values stand for their UTF-8.
+
+    Every earlier revision can be read until :meth:`compact`. Reading an older one raises ``Compacted``. After
+    a restore from a backup, and if the key space is deleted and created again, the revisions go on
+    1,000,000,000 higher.
+
+    Programs that need no etcd have more from :class:`Kv`. Every call waits for the
+    cluster and raises ``QuorateError`` if that fails. While the session lives, a write takes effect exactly
+    once. ``read`` sets how fresh an answer must be; the default is the handle's level.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+    from quorate import EtcdCheck, EtcdPut, EtcdRange, EtcdRelation, EtcdTarget
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            settings = client.etcd("documented keys of etcd")
+            seen = settings.put("mode", "green")
+            is_same = EtcdCheck(b"mode", EtcdTarget.MOD, EtcdRelation.EQUAL, seen)
+            result = settings.transact([is_same], [EtcdPut(b"mode", b"blue")], [EtcdRange(b"mode")])
+            assert result.held
+            assert settings.get("mode") == b"blue"
+            assert settings.get("mode", revision=seen) == b"green"
+
+    main()
+    ```
+    """
+
+    def get(
+        self, key: str | bytes, default: bytes | None = None, *, revision: int | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
+    ) -> bytes | None:
+        """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
+        that revision.
+        """
+        return self._call(timeout, "get", key, default, revision=revision, read=read)
+
+    def entry(
+        self, key: str | bytes, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> EtcdEntry | None:
+        """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
+        was at that revision.
+        """
+        return self._call(timeout, "entry", key, revision=revision, read=read)
+
+    def put(
+        self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: float | None = None
+    ) -> int:
+        """Sets the entry and returns its revision. With ``lease``, the id of one, the entry is removed when
+        that ends. Raises CommandRefused if it has ended.
+        """
+        return self._call(timeout, "put", key, value, lease=lease)
+
+    def put_if_absent(
+        self, key: str | bytes, value: str | bytes, *, lease: int = 0, timeout: float | None = None
+    ) -> bool:
+        """Sets the entry if there is none. Returns whether it did."""
+        return self._call(timeout, "put_if_absent", key, value, lease=lease)
+
+    def replace(
+        self, key: str | bytes, value: str | bytes, *, revision: int, lease: int = 0,
+        timeout: float | None = None
+    ) -> bool:
+        """Sets the entry if ``revision`` is still that of its last change (0: if there is none). Returns
+        whether it did.
+        """
+        return self._call(timeout, "replace", key, value, revision=revision, lease=lease)
+
+    def remove(self, key: str | bytes, *, revision: int | None = None, timeout: float | None = None) -> bool:
+        """Removes the entry if there is one, with ``revision`` only if that is still the one of its last
+        change. Returns whether it did.
+        """
+        return self._call(timeout, "remove", key, revision=revision)
+
+    def transact(
+        self, checks: Iterable[EtcdCheck], then: Iterable[Any], otherwise: Iterable[Any] = (), *,
+        timeout: float | None = None
+    ) -> EtcdResult:
+        """Runs the steps of ``then`` if all ``checks`` hold, and those of ``otherwise`` if not, at one
+        moment.
+
+        Steps are :class:`EtcdPut`, :class:`EtcdDelete`, :class:`EtcdRange` and :class:`EtcdTransaction`. The
+        rules are etcd's: up to 128 checks and 128 steps each way, and no key twice among puts and deletes.
+        Each result shows the state at its own step, however large it is. Raises CommandRefused with etcd's
+        own text, and TooLarge for a request of more than 1.5 MiB.
+        """
+        return self._call(
+            timeout, "transact", self._copied(checks), self._copied(then), self._copied(otherwise)
+        )
+
+    def range(
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, limit: int | None = None,
+        reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[EtcdEntry]:
+        """Iterates over the entries from ``start`` to before ``end``, or over those whose keys begin with
+        ``prefix``, in order, with ``for``. None is no bound. ``limit`` is the most entries to return.
+        ``reverse`` begins with the last one.
+
+        All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
+        are read in pages, so Compacted is raised five seconds after that revision was compacted.
+        """
+        return self._iterate(
+            timeout, "range", start, end, prefix=prefix, revision=revision, limit=limit, reverse=reverse,
+            read=read
+        )
+
+    def size(
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> int:
+        """Returns the number of all entries, or of those in a range or with a prefix, now or at
+        ``revision``.
+        """
+        return self._call(timeout, "size", start, end, prefix=prefix, revision=revision, read=read)
+
+    def remove_range(
+        self, start: str | bytes | None = None, end: str | bytes | None = None, *,
+        prefix: str | bytes | None = None, timeout: float | None = None
+    ) -> int:
+        """Removes the entries from ``start`` to before ``end``, or those with a prefix, at one moment.
+        Returns how many there were. Without an argument it removes all entries.
+        """
+        return self._call(timeout, "remove_range", start, end, prefix=prefix)
+
+    def grant(self, ttl: int, *, lease: int = 0, timeout: float | None = None) -> int:
+        """Creates a lease and returns its id, for entries that are removed when it ends: ``ttl`` seconds
+        after the last :meth:`renew`. ``lease`` chooses the id. Raises CommandRefused if that lease exists.
+        """
+        return self._call(timeout, "grant", ttl, lease=lease)
+
+    def renew(self, lease: int, *, timeout: float | None = None) -> bool:
+        """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
+        such as a change of leaders, also starts it again, up to five minutes.
+        """
+        return self._call(timeout, "renew", lease)
+
+    def revoke(self, lease: int, *, timeout: float | None = None) -> bool:
+        """Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
+        several. Returns False if it had ended.
+        """
+        return self._call(timeout, "revoke", lease)
+
+    def lease(
+        self, lease: int, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> EtcdLease | None:
+        """Returns how long the lease lasts, or None if it has ended."""
+        return self._call(timeout, "lease", lease, read=read)
+
+    def leases(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> list[int]:
+        """Returns the ids of all leases."""
+        return self._call(timeout, "leases", read=read)
+
+    def lease_keys(
+        self, lease: int, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> list[bytes]:
+        """Returns the keys of the entries that end with the lease, in order."""
+        return self._call(timeout, "lease_keys", lease, read=read)
+
+    def compact(self, revision: int, *, timeout: float | None = None) -> None:
+        """Frees what only earlier revisions than ``revision`` show. They can no longer be read, and no watch
+        can begin there. Raises CommandRefused for a later revision than the present one, and Compacted if
+        an earlier call named this revision or a later one.
+        """
+        return self._call(timeout, "compact", revision)
+
+    def history(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> EtcdHistory:
+        """Returns which revisions can be read."""
+        return self._call(timeout, "history", read=read)
+
+    def watch(
+        self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
+        revision: int | None = None, previous: bool = False, progress: bool = False,
+        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+    ) -> Watch:
+        """Watches the changes from now on; see :class:`Watch`.
+
+        ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
+        first change. Raises Compacted if the history begins later. ``key`` or ``prefix`` limit the events,
+        and ``previous`` adds the entries as they were before.
+
+        Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal, also
+        one by a lease that has ended.
+        """
+        return self._iterate(
+            timeout, "watch", key, prefix=prefix, revision=revision, previous=previous, progress=progress,
+            buffer_bytes=buffer_bytes
+        )
+
+
+class Session(Remote):
+    """The client's session with the cluster."""
+
+    @property
+    def id(self) -> str:
+        """The session's id: 32 hexadecimal digits, random for each client."""
+        return self._find().id
+
+    @property
+    def state(self) -> str:
+        """The present state:
+
+        - ``connected``
+        - ``suspended``: no node is connected, or the cluster does not confirm a lease.
+        - ``lost``: a lease was lost and is not replaced yet.
+
+        A lock or another thing that is held has its own ``state``, which depends on its lease alone.
+        """
+        return self._find().state
+
+    def states(self, *, timeout: float | None = None) -> Items[str]:
+        """Yields the present state, and then every change until the client is closed."""
+        return self._iterate(timeout, "states")
+
+    def lose(self) -> None:
+        """Loses the session at once, with all that it holds, as if the client had been cut off for too long.
+        For tests of programs.
+        """
+        return self._perform("lose")
+
+
+class Together(Openers):
+    """Opens primitives that lie together, so that :meth:`transact` can change them at once; see
+    :meth:`Client.together`.
+
+    Each key has names of its own: ``client.together("shop 17").map("stock")`` is neither the map of another
+    shop nor ``client.map("stock")``. These primitives have no partitions.
+    """
+
+    @property
+    def key(self) -> str:
+        """What the primitives have in common, in NFC."""
+        return self._find().key
+
+    def open(self, type_name: str, name: str, *, namespace: str | None = None, **options: Any) -> Handle:
+        """Returns a handle of any type, given by name. Raises ValueError for an unknown type."""
+        return self._open("open", type_name, name, namespace=namespace, **options)
+
+
+class HeldLocks(Held):
+    """Several locks that this client holds until it releases them together, or loses the lease of one.
+
+    ``with held:`` runs a block and then releases them; see :class:`Locks`. It can be entered once. If
+    one lock is lost, ``release()`` releases the others and returns False.
+
+    Each lock has its own fencing token: send ``held.tokens[name]`` to the resource that the lock ``name``
+    protects. ``token`` is only the highest of them. The next holder of one of the locks may get a lower one,
+    which a resource that has seen ``token`` would reject.
+    """
+
+    @property
+    def tokens(self) -> Mapping[str, int]:
+        """The fencing token of each lock, by its name."""
+        return self._find().tokens
+
+
+class Locks(Acquirer[HeldLocks]):
+    """Several locks, acquired all or none.
+
+    ``with client.locks("a", "b") as held:`` waits for them and holds them for a block. If the client
+    loses the lease of one, ``grant.lost`` is true then, and leaving the block raises SessionLost, unless
+    the block raised another error. Leaving the block releases all.
+
+    Every client acquires them in the order of their names, whatever the order in the call, so callers never
+    wait for each other in a circle. While a call waits for one lock, it holds those before it. Programs that
+    hold one of them and then acquire another by itself must keep to that order, too.
+
+    They are the same locks as those of ``client.lock``.
+
+    <!-- runnable -->
+    ```python
+    import quorate.blocking
+
+    def main():
+        with quorate.blocking.connect("quorate://127.0.0.1:7400") as client:
+            with client.locks("documented from", "documented to") as held:
+                assert held.tokens.keys() == {"documented from", "documented to"}
+                assert client.lock("documented to").try_acquire() is None
+
+    main()
+    ```
+    """
+
+
+class KeyGrant(Held):
+    """The lock of a key that this client holds; see :class:`Grant`."""
+
+
+class KeyLock(Acquirer[KeyGrant]):
+    """The lock of one key of a map. It works like :class:`Lock`:
+    ``with m.lock(key) as grant:`` holds it for a block.
+    """
+
+    def holder(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Holder | None:
+        """Returns the holder of the lock, or None. ``read`` sets how fresh the answer must be."""
+        return self._call(timeout, "holder", read=read)
+
+    def waiting(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> int:
+        """Returns how many calls wait for the lock. Calls of a client that is gone count until its session
+        ends.
+        """
+        return self._call(timeout, "waiting", read=read)
+
+
+class Term(Held):
+    """The leadership of this client, until it resigns, loses its lease or is deposed.
+
+    ``with term:`` runs a block and then resigns. ``term.lost`` becomes true if the lease is lost, and
+    leaving the block raises SessionLost, or if another client deposes this one, which raises Deposed. A
+    term can be entered once.
+    """
+
+    @property
+    def id(self) -> int:
+        """The id of the candidacy; see :class:`Candidate`."""
+        return self._find().id
+
+    @property
+    def term(self) -> int:
+        """The fencing token, higher than those of all earlier leaders. Send it along with the leader's
+        requests, and have their receivers reject lower ones.
+        """
+        return self._find().term
+
+    def resign(self, *, timeout: float | None = None) -> bool:
+        """Ends the leadership; the same as :meth:`release`."""
+        return self._call(timeout, "resign")
+
+
+class Task(Held):
+    """A task that this worker has until it finishes it or loses its lease.
+
+    ``with task:`` runs a block and then completes the task. If the block raises an error, the task fails
+    and is tried again later. If the block is cancelled, the task returns to the queue, and the attempt
+    does not count. If the lease is lost, ``task.lost`` is true then, and leaving the block raises
+    SessionLost. If only the time limit is over, the block goes on, and :attr:`lost` is true after it:
+    another worker may have the task. To choose another pause, or to give the task up, call :meth:`fail`
+    in the block.
+
+    Without a block, finish the task by :meth:`complete`, :meth:`fail` or :meth:`release`, which returns it to
+    its place as if it had not been taken. They return False if the worker does not have the task any more:
+    its lease was lost or its time limit is over, and another worker may have the task now.
+    ``remaining()`` counts both the lease and the time limit.
+    """
+
+    @property
+    def id(self) -> int:
+        """The task's number, which :meth:`WorkQueue.submit` returned."""
+        return self._find().id
+
+    @property
+    def attempt(self) -> int:
+        """1 when the task is tried for the first time."""
+        return self._find().attempt
+
+    @property
+    def priority(self) -> int:
+        """What the task was submitted with."""
+        return self._find().priority
+
+    @property
+    def value(self) -> Any:
+        """What the task was submitted with; a ``quorate.Unreadable`` if another client sent bytes that are no
+                value.
+        """
+        return self._find().value
+
+    @property
+    def state(self) -> str:
+        """As for other grants. It is also ``lost`` if the task was removed, or its time limit was over, when
+        the worker finished or extended it.
+        """
+        return self._find().state
+
+    def complete(self, *, timeout: float | None = None) -> bool:
+        """Removes the task from the queue. Returns False if the worker does not have it any more."""
+        return self._call(timeout, "complete")
+
+    def fail(self, retry_in: float | None = 0.0, *, timeout: float | None = None) -> bool:
+        """Ends this attempt. The task is tried again after ``retry_in`` seconds. It becomes a dead letter if
+        that is None, or if it has no attempts left. Returns False if the worker does not have it any more.
+        """
+        return self._call(timeout, "fail", retry_in)
+
+    def extend(self, limit: float | None, *, timeout: float | None = None) -> bool:
+        """Sets a new time limit, in seconds from now; None: no limit. Returns False if the worker does not
+        have the task any more.
+        """
+        return self._call(timeout, "extend", limit)
+
+
+class Work(Items[Task]):
+    """The tasks of one worker, from :meth:`WorkQueue.work`: ``for task in queue.work():``.
+
+    Call :meth:`close` to stop the worker, for example on SIGTERM: it gets no more tasks. A task that it has
+    stays its own until it is finished.
+    """
+
+
+class ReadGrant(Held):
+    """A lock that this client holds for reading, until it releases it or loses its lease.
+
+    ``with grant:`` runs a block and then releases the lock; see :class:`ReadWriteLock`. A grant can be
+    entered once.
+    """
+
+
+class ReadLock(Acquirer[ReadGrant]):
+    """The reading side of a read-write lock: ``with lock.read():`` holds it for a block."""
+
+
+class WriteGrant(Held):
+    """A lock that this client holds for writing, until it releases it, downgrades it or loses its lease.
+
+    ``with grant:`` runs a block and then releases the lock; see :class:`ReadWriteLock`. A grant can be
+    entered once.
+    """
+
+    def downgrade(self, *, timeout: float | None = None) -> bool:
+        """Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
+        Returns False if it was already lost or released.
+
+        The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+        """
+        return self._call(timeout, "downgrade")
+
+
+class WriteLock(Acquirer[WriteGrant]):
+    """The writing side of a read-write lock: ``with lock.write():`` holds it for a block."""
+
+
+class Membership(Held):
+    """The membership of this client, until it leaves or loses its lease.
+
+    ``with membership:`` runs a block and then leaves the group. If the lease is lost, ``grant.lost`` is
+    true then, and leaving the block raises SessionLost. A membership can be entered once.
+    """
+
+    @property
+    def id(self) -> Key:
+        """The member's id."""
+        return self._find().id
+
+    def leave(self, *, timeout: float | None = None) -> bool:
+        """Leaves the group at once, without a grace period; the same as :meth:`release`. Messages that wait
+        for this member are not delivered.
+        """
+        return self._call(timeout, "leave")
+
+    def update(self, metadata: codec.Value, *, timeout: float | None = None) -> None:
+        """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
+        :meth:`leave`, as the methods below do.
+        """
+        return self._call(timeout, "update", metadata)
+
+    def receive(self, *, timeout: float | None = None) -> Message:
+        """Waits for the next message to this member or to any, and returns it.
+
+        Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes
+        to another one, and a message to this member waits until it comes back within its grace period. So a
+        message may be handled twice. A cancelled call leaves the message to the next one.
+        """
+        return self._call(timeout, "receive")
+
+    def messages(self, *, timeout: float | None = None) -> Items[Message]:
+        """Iterates over the messages as :meth:`receive` returns them, with ``for``. Ends when the
+        client leaves. It needs no closing.
+        """
+        return self._iterate(timeout, "messages")
+
+    def acknowledge(
+        self, message: Message, reply: codec.Value = None, *, timeout: float | None = None
+    ) -> bool:
+        """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
+        sender no longer waits.
+        """
+        return self._call(timeout, "acknowledge", message, reply)
+
+
+class Round(Held):
+    """This client's part in a round, from :meth:`Barrier.enter` until it leaves or loses its lease.
+
+    ``with round:`` runs a block and then waits until all parties have left. If the block raises an
+    error or is cancelled, the client leaves without waiting. A round can be entered once.
+    """
+
+    def leave(self, *, timeout: float | None = None) -> None:
+        """Leaves, and waits until all other parties have left or are lost. Raises SessionLost if the lease is
+        lost. A cancelled call has left.
+        """
+        return self._call(timeout, "leave")
+
+
+class KvLease(Held):
+    """A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of them
+    at one moment, more in parts.
+
+    A lease without a time to live lasts as long as this client's session, so the entries show that the
+    program is alive. ``with lease:`` runs a block and then ends the lease. If the session is lost, the
+    entries are gone for all clients, the block is cancelled, and SessionLost raised.
+
+    A lease with a time to live ends that long after the last :meth:`renew`, whatever happens to this client.
+    After an outage of the cluster, such as a change of leaders, that time starts again, up to five minutes.
+    :attr:`state` and :attr:`lost` then say what the last call found, and :meth:`remaining` is 0: ask
+    :meth:`info`. A lease can be entered once.
+    """
+
+    @property
+    def number(self) -> int:
+        """The lease's number. Other programs find the lease with :meth:`Kv.lease`."""
+        return self._find().number
+
+    def renew(self, *, timeout: float | None = None) -> bool:
+        """Starts the time to live again. Returns False if the lease has ended. A lease without a time to live
+        needs no renewal.
+        """
+        return self._call(timeout, "renew")
+
+    def revoke(self, *, timeout: float | None = None) -> bool:
+        """Ends the lease and waits until all its entries are removed; the same as :meth:`release`. Returns
+        False if it had ended.
+        """
+        return self._call(timeout, "revoke")
+
+    def info(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> LeaseInfo | None:
+        """Returns how long the lease lasts, or None if it has ended."""
+        return self._call(timeout, "info", read=read)
+
+    def keys(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Key]:
+        """Iterates over the keys of the entries that end with the lease, in order, with ``for``."""
+        return self._iterate(timeout, "keys", read=read)
+
+
+publish(*(globals()[name] for name in __all__), module="quorate.blocking")

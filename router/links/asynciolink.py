@@ -1,0 +1,179 @@
+"""A connection of a program on asyncio. Its bytes go through the event loop's own transport."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import socket
+from collections.abc import Callable
+from typing import Any, Final, cast
+
+from quorate.router.addresses import split_address
+from quorate.router.links.dialing import QUEUE_BYTES_MAX, open_socket, plain_reason
+from quorate.router.tls import CLOSED_EARLY, NotTls, TlsFailed
+from quorate.router.tls.certificates import Credentials
+from quorate.router.tls.tlssession import TlsSession
+
+
+def runs_here(loop: asyncio.AbstractEventLoop) -> bool:
+    """Whether ``loop`` runs the caller. If not, the caller may be in another thread, or Python closes a
+    coroutine that the program has abandoned."""
+    try:
+        return asyncio.get_running_loop() is loop
+    except RuntimeError:
+        return False
+
+
+class AsyncioLink(asyncio.Protocol):
+    """One end of a connection. Calls back for everything that happens."""
+
+    def __init__(self) -> None:
+        self._transport: asyncio.Transport | None = None
+        self._received: Callable[[bytes], None] | None = None
+        self._ended: Callable[[str], None] | None = None
+        self._early: list[bytes] = []
+        self._reason: str | None = None
+        self.closed: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
+        """Done once the socket is closed."""
+
+    def start(self, received: Callable[[bytes], None], ended: Callable[[str], None]) -> None:
+        """Calls ``received`` with all data from now on, and ``ended`` once, with the reason, when the other
+        end or the network has ended the connection. Neither may raise."""
+        self._received, self._ended = received, ended
+        early, self._early = self._early, []
+        for data in early:
+            received(data)
+        if self.closed.done():
+            ended(self._reason or "closed")
+
+    def send(self, data: bytes) -> bool:
+        """Sends ``data`` or queues it; never blocks. Returns False if the connection is gone, or is given up
+        because too much waits."""
+        transport = self._transport
+        if transport is None or transport.is_closing():
+            return False
+        transport.write(data)
+        waiting = transport.get_write_buffer_size()
+        if waiting > QUEUE_BYTES_MAX:
+            self._reason = f"the other end does not read: {waiting} bytes wait to be sent"
+            transport.abort()
+            return False
+        return True
+
+    def close(self) -> None:
+        """Closes the connection, and drops unsent data. Calls ``ended`` soon."""
+        if self._transport is not None:
+            self._transport.abort()
+
+    def fileno(self) -> int:
+        """The socket's descriptor; -1 if it is closed."""
+        found: Any = None if self._transport is None else self._transport.get_extra_info("socket")
+        return -1 if found is None else int(found.fileno())
+
+    # --- Called by the event loop ---------------------------------------------------------------------
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def data_received(self, data: bytes) -> None:
+        if self._received is None:
+            self._early.append(data)
+        else:
+            self._received(data)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        if self._reason is None:
+            self._reason = "the other end closed the connection"
+            if isinstance(error, OSError):
+                self._reason = plain_reason(error)
+        self.closed.set_result(None)
+        if self._ended is not None:
+            self._ended(self._reason)
+
+
+class TlsLink(AsyncioLink):
+    """A link whose bytes are encrypted."""
+
+    def __init__(self, session: TlsSession) -> None:
+        super().__init__()
+        self._session: Final = session
+        self.secured: Final[asyncio.Future[None]] = asyncio.get_running_loop().create_future()
+        """Done once the handshake is complete. Raises :class:`TlsFailed`."""
+
+    def send(self, data: bytes) -> bool:
+        try:
+            return super().send(self._session.encrypt(data))
+        except TlsFailed:  # The event loop is about to report why the connection has ended.
+            return False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        super().send(self._session.advance(b""))
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            if not self._session.is_open:
+                super().send(self._session.advance(data))
+                if not self._session.is_open:
+                    return
+                self._settle(None)
+                data = b""  # Frames may have come with the end of the handshake.
+            data = self._session.decrypt(data)
+        except TlsFailed as failure:
+            self._reason = plain_reason(failure)
+            super().send(failure.reply)
+            self._settle(failure)
+            if self._transport is not None:
+                self._transport.close()
+            return
+        if data:
+            super().data_received(data)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        super().connection_lost(error)
+        self._settle(TlsFailed(CLOSED_EARLY))
+
+    def _settle(self, failure: TlsFailed | None) -> None:
+        if self.secured.done():
+            return
+        if failure is None:
+            self.secured.set_result(None)
+        else:
+            self.secured.set_exception(failure)
+
+
+async def link_over(connected: socket.socket) -> AsyncioLink:
+    """Returns the link over a connected socket, which it closes at its end."""
+    _, link = await asyncio.get_running_loop().create_connection(AsyncioLink, sock=connected)
+    return link
+
+
+async def _secured(connected: socket.socket, credentials: Credentials, host: str) -> AsyncioLink:
+    """Like :func:`link_over`, with TLS. Raises :class:`TlsFailed`."""
+    _, link = await asyncio.get_running_loop().create_connection(
+        lambda: TlsLink(TlsSession(credentials, host)), sock=connected
+    )
+    try:
+        await link.secured
+    except BaseException:
+        link.close()
+        raise
+    return link
+
+
+async def dial_tcp(address: str, limit_s: float, credentials: Credentials | None = None) -> AsyncioLink:
+    """Connects to the node at ``host:port``, with TLS if there are ``credentials``. Raises ``OSError`` with a
+    readable ``strerror``, and ``TimeoutError`` after ``limit_s``."""
+    try:
+        host, port = split_address(address)
+    except ValueError as error:  # A node may advertise an invalid address.
+        raise OSError(errno.EINVAL, str(error)) from error
+    connected = await open_socket(host, port, limit_s)
+    if credentials is None:
+        return await link_over(connected)
+    try:
+        return await _secured(connected, credentials, host)
+    except NotTls:
+        if not credentials.allows_plaintext:
+            raise
+    return await link_over(await open_socket(host, port, limit_s))

@@ -1,0 +1,410 @@
+"""Connected byte streams whose ``send`` never waits. Clients, node servers and the peer multiplexer use them.
+
+:class:`ByteLink` is the interface, :class:`SocketLink` the link over TCP.
+:mod:`quorate.router.links.memorylink` connects two ends within one process.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+import trio
+
+from quorate.router.interrupts import uninterrupted
+from quorate.router.links.dialing import QUEUE_BYTES_MAX
+from quorate.router.links.network import SYSTEM, NetworkStream, Poller, Transfer
+from quorate.router.tls import TlsFailed
+
+RECEIVE_BYTES: Final = 64 * 1024
+_PARTS_MAX: Final = 64
+"""Buffers handed to one system call."""
+
+
+class LinkLost(Exception):
+    """The connection is gone; the text says why."""
+
+
+@dataclass(frozen=True, slots=True)
+class LinkStatistics:
+    """Counters of a link since it was created."""
+
+    sent_bytes: int
+    """Handed to the operating system."""
+    received_bytes: int
+    queued_bytes: int
+    """Waiting to be sent."""
+    sends: int
+    sends_queued: int
+    """How many of ``sends`` the socket did not take whole at once."""
+
+
+class ByteLink(Protocol):
+    """One end of a connection. The owner runs :meth:`run` in a task for as long as it uses the link."""
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the connection is known to be gone. Nothing is sent after that."""
+
+    @property
+    def queued_bytes(self) -> int:
+        """Bytes passed to :meth:`send` that have not left yet."""
+
+    def send(self, data: bytes) -> bool:
+        """Sends ``data`` or queues it; never blocks. Returns False if the link is lost, and drops the data.
+        """
+
+    async def receive(self) -> bytes:
+        """Waits for data and returns at least one byte. Raises :class:`LinkLost`."""
+
+    async def receive_into(self, take: Callable[[bytes], bool]) -> None:
+        """Passes everything that arrives to ``take`` until it returns False. Raises :class:`LinkLost`, and
+        whatever ``take`` raises."""
+
+    def watch(
+        self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
+    ) -> bool:
+        """Does the work of :meth:`receive_into` without a task. ``ended`` is called once, with what
+        :meth:`receive_into` would raise; None: ``take`` has returned False. Both may be called before this
+        returns. Returns False if the link cannot do this, and does nothing then."""
+
+    async def run(self) -> None:
+        """Serves the link until it is lost."""
+
+    async def drained(self) -> None:
+        """Waits until nothing is queued or the link is lost. One task at a time may wait."""
+
+    def finish(self) -> None:
+        """Accepts no more data, and closes the connection once the queue is sent. Never blocks."""
+
+    def close(self) -> None:
+        """Closes the connection and wakes all waiting tasks. May be called again. Never blocks."""
+
+    def fileno(self) -> int:
+        """The socket's descriptor; -1 if it has none or is closed."""
+
+
+@uninterrupted
+class SocketLink:
+    """A link over TCP.
+
+    :meth:`send` writes to the socket directly while the queue is empty; :meth:`run` sends the rest. If the
+    peer does not read and the queue reaches its limit, the link is lost, so that one slow peer delays no
+    other.
+    """
+
+    __slots__ = (
+        "_drainer",
+        "_ended",
+        "_fault",
+        "_fd",
+        "_finishing",
+        "_is_taking",
+        "_lost",
+        "_poller",
+        "_queue",
+        "_queued",
+        "_read",
+        "_received",
+        "_sender",
+        "_sends",
+        "_sends_queued",
+        "_sent",
+        "_start",
+        "_stream",
+        "_take",
+        "_wait_readable",
+        "_wait_writable",
+        "_writev",
+        "queue_bytes_max",
+    )
+
+    def __init__(
+        self, stream: NetworkStream, transfer: Transfer = SYSTEM, *, queue_bytes_max: int = QUEUE_BYTES_MAX,
+        poller: Poller | None = None, start: Callable[[Callable[[], Awaitable[None]]], object] | None = None,
+    ) -> None:
+        """``transfer`` reads and writes the stream's bytes. A ``poller`` calls back for data that arrives, so
+        that no task has to wait for the socket; :meth:`watch` needs one. ``start`` starts a task: with it,
+        the link itself starts :meth:`run`, once the socket takes no more."""
+        self._stream: Final = stream
+        self._writev: Final = transfer.writev
+        self._read: Final = transfer.read
+        self._wait_readable: Final = transfer.wait_readable
+        self._wait_writable: Final = transfer.wait_writable
+        self._poller: Final = poller
+        self.queue_bytes_max: Final = queue_bytes_max
+        self._fd = stream.socket.fileno()
+        self._queue: deque[memoryview] = deque()
+        self._queued = 0
+        self._finishing = False
+        self._start = start
+        self._sender: trio.lowlevel.Task | None = None
+        self._drainer: trio.lowlevel.Task | None = None
+        self._take: Callable[[bytes], bool] | None = None
+        """The callbacks of the receiver, while the poller watches the socket."""
+        self._ended: Callable[[BaseException | None], object] | None = None
+        self._is_taking = False
+        """Whether the first of them is running. The second one waits for its end."""
+        self._lost: str | None = None
+        self._fault: Exception | None = None
+        """The unexpected error by which it was lost."""
+        self._sent = 0
+        self._received = 0
+        self._sends = 0
+        self._sends_queued = 0
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the connection is known to be gone. Nothing is sent after that."""
+        return self._lost is not None
+
+    @property
+    def queued_bytes(self) -> int:
+        """Bytes that wait to be sent."""
+        return self._queued
+
+    def send(self, data: bytes) -> bool:
+        """Sends ``data``, and queues what the socket does not take now; never blocks. Returns False if the
+        link is lost, and drops the data; :meth:`receive` then says why."""
+        if self._lost is not None or self._finishing:
+            return False
+        self._sends += 1
+        rest = memoryview(data)
+        if not self._queue:
+            taken = self._write([rest])
+            if taken == len(data) or self._lost is not None:
+                return self._lost is None
+            rest = rest[taken:]
+        self._sends_queued += 1
+        self._queue.append(rest)
+        self._queued += len(rest)
+        if self._queued > self.queue_bytes_max:
+            self._lose(f"the other end does not read: {self._queued} bytes wait to be sent")
+            return False
+        if self._start is None:
+            self._wake()
+        else:
+            start, self._start = self._start, None
+            start(self.run)
+        return True
+
+    def _wake(self) -> None:
+        if self._sender is not None:
+            sender, self._sender = self._sender, None
+            trio.lowlevel.reschedule(sender)
+
+    def _write(self, parts: list[memoryview]) -> int:
+        """Returns how many bytes of ``parts`` the socket took: 0 if it is full, or if the link is lost by
+        this."""
+        try:
+            taken = self._writev(self._fd, parts)
+        except BlockingIOError:
+            return 0
+        except Exception as error:
+            self._fail("sending", error)
+            return 0
+        self._sent += taken
+        return taken
+
+    async def drained(self) -> None:
+        """Waits until nothing is queued or the link is lost. One task at a time may wait."""
+        def abort(_: object) -> trio.lowlevel.Abort:
+            self._drainer = None
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        while self._queue:
+            self._drainer = trio.lowlevel.current_task()
+            await trio.lowlevel.wait_task_rescheduled(abort)
+
+    def _wake_drainer(self) -> None:
+        if self._drainer is not None:
+            drainer, self._drainer = self._drainer, None
+            trio.lowlevel.reschedule(drainer)
+
+    async def run(self) -> None:
+        """Sends the queue until the link is lost. One task at a time may run this."""
+        while self._lost is None:
+            if not self._queue:
+                if self._finishing:
+                    self._lose("closed")
+                    return
+                await self._park()
+                continue
+            try:
+                await self._wait_writable(self._fd)
+            except (trio.ClosedResourceError, OSError) as error:
+                self._lose(f"closed: {error}")
+                return
+            # Other tasks ran meanwhile and may have changed the queue.
+            taken = self._write([self._queue[at] for at in range(min(len(self._queue), _PARTS_MAX))])
+            self._queued -= taken
+            while taken:
+                first = self._queue[0]
+                if taken < len(first):
+                    self._queue[0] = first[taken:]
+                    break
+                taken -= len(first)
+                self._queue.popleft()
+            if not self._queue:
+                self._wake_drainer()
+
+    async def _park(self) -> None:
+        def abort(_: object) -> trio.lowlevel.Abort:
+            self._sender = None
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        self._sender = trio.lowlevel.current_task()
+        await trio.lowlevel.wait_task_rescheduled(abort)
+
+    async def receive(self) -> bytes:
+        """Waits for data and returns at least one byte. Raises :class:`LinkLost`, also at the end of the
+        stream."""
+        while True:
+            if self._lost is not None:
+                raise self._fault or LinkLost(self._lost)
+            try:
+                # Wait before reading: usually there is nothing yet, and a failed read costs an exception.
+                await self._wait_readable(self._fd)
+                if self._lost is not None:  # Closed meanwhile: the descriptor may be in use again.
+                    continue
+                data = self._read(self._fd, RECEIVE_BYTES)
+                break
+            except BlockingIOError:
+                continue
+            except (trio.ClosedResourceError, OSError) as error:
+                self._lose(_reason("receiving", error))
+                raise LinkLost(self._lost) from error
+        if not data:
+            self._lose("the other end closed the connection")
+            raise LinkLost(self._lost)
+        self._received += len(data)
+        return data
+
+    async def receive_into(self, take: Callable[[bytes], bool]) -> None:
+        """Passes everything that arrives to ``take`` until it returns False. Raises :class:`LinkLost`, and
+        whatever ``take`` raises."""
+        if self._poller is None:
+            while take(await self.receive()):
+                pass
+            return
+
+        def abort(_: object) -> trio.lowlevel.Abort:
+            self._ended = None
+            self._unwatch()
+            return trio.lowlevel.Abort.SUCCEEDED
+
+        if self._lost is not None:
+            raise self._fault or LinkLost(self._lost)
+        task, errors = trio.lowlevel.current_task(), list[BaseException]()
+
+        def ended(error: BaseException | None) -> None:
+            if error is not None:
+                errors.append(error)
+            trio.lowlevel.reschedule(task)
+
+        self._watch(self._poller, take, ended)
+        await trio.lowlevel.wait_task_rescheduled(abort)
+        if errors:
+            raise errors.pop()
+
+    def watch(
+        self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
+    ) -> bool:
+        """Does the work of :meth:`receive_into` without a task; see :class:`ByteLink`."""
+        if self._poller is None:
+            return False
+        self._watch(self._poller, take, ended)
+        self._arrived()  # TLS may have taken data from the socket already.
+        return True
+
+    def _watch(
+        self, poller: Poller, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
+    ) -> None:
+        self._take, self._ended = take, ended
+        poller.watch(self._fd, self._arrived)
+
+    def _arrived(self) -> None:
+        """Reads the socket, which is readable."""
+        if self._take is None:  # Another callback has just closed this link.
+            return
+        try:
+            data = self._read(self._fd, RECEIVE_BYTES)
+        except BlockingIOError:
+            return
+        except Exception as error:
+            self._fail("receiving", error)
+            return
+        if not data:
+            self._lose("the other end closed the connection")
+            return
+        self._received += len(data)
+        refusal: BaseException | None = None
+        self._is_taking = True
+        try:
+            goes_on = self._take(data)
+        except BaseException as error:
+            refusal, goes_on = error, False
+        self._is_taking = False
+        if self._lost is not None:
+            self._end(refusal or self._fault or LinkLost(self._lost))
+        elif not goes_on:
+            self._unwatch()
+            self._end(refusal)
+
+    def _unwatch(self) -> None:
+        if self._take is not None and self._poller is not None:
+            self._take = None
+            self._poller.forget(self._fd)
+
+    def _end(self, error: BaseException | None) -> None:
+        if self._ended is not None:
+            ended, self._ended = self._ended, None
+            ended(error)
+
+    def finish(self) -> None:
+        """Accepts no more data, and closes the connection once the queue is sent, while :meth:`run` runs.
+        Never blocks."""
+        self._finishing = True
+        if not self._queue:
+            self._lose("closed")
+
+    def close(self) -> None:
+        """Closes the connection, drops the queue and wakes all waiting tasks. Never blocks."""
+        self._lose("closed")
+        self._stream.socket.close()
+
+    def fileno(self) -> int:
+        return self._stream.socket.fileno()
+
+    def _fail(self, what: str, error: Exception) -> None:
+        """Loses the link by an error. An unexpected one goes to the receiver. In the task that sends or polls
+        the socket, it would end the work for all other connections."""
+        if not isinstance(error, OSError):
+            self._fault = self._fault or error
+        self._lose(_reason(what, error))
+
+    def _lose(self, reason: str) -> None:
+        if self._lost is not None:
+            return
+        self._lost = reason
+        self._queue.clear()
+        self._queued = 0
+        with suppress(OSError):  # The other end may have closed first.
+            self._stream.socket.shutdown(trio.socket.SHUT_RDWR)
+        self._wake()
+        self._wake_drainer()
+        self._unwatch()
+        if not self._is_taking:
+            self._end(self._fault or LinkLost(reason))
+
+    def statistics(self) -> LinkStatistics:
+        """A copy of the link's counters."""
+        return LinkStatistics(self._sent, self._received, self._queued, self._sends, self._sends_queued)
+
+
+def _reason(what: str, error: Exception) -> str:
+    text = getattr(error, "strerror", None) or str(error)
+    return text if isinstance(error, TlsFailed) else f"{what} failed: {text}"

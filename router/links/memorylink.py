@@ -1,0 +1,228 @@
+"""A connection between two ends in one process. It carries the same frames as a socket.
+
+Data sent by one end waits in the other's inbox until a task takes it, unless that end is watched. Both ends
+belong to tasks of one event loop.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from quorate.router.interrupts import uninterrupted
+from quorate.router.links.dialing import QUEUE_BYTES_MAX
+from quorate.router.links.link import RECEIVE_BYTES, LinkLost
+
+
+@uninterrupted
+class MemoryLink:
+    """One end, made by :func:`memory_pair`; implements :class:`~quorate.router.links.link.ByteLink`.
+
+    After an end was closed, the other can still receive what it sent before.
+    """
+
+    __slots__ = (
+        "_drainer", "_ended", "_finishing", "_inbox", "_inbox_bytes", "_is_taking", "_lost", "_other",
+        "_receiver", "_runner", "_watcher", "queue_bytes_max",
+    )
+
+    def __init__(self, queue_bytes_max: int) -> None:
+        self.queue_bytes_max: Final = queue_bytes_max
+        """How much data may wait at the other end."""
+        self._other: MemoryLink = self
+        self._inbox: deque[bytes] = deque()
+        self._inbox_bytes = 0
+        self._finishing = False
+        self._lost: str | None = None
+        self._receiver: trio.lowlevel.Task | None = None
+        self._drainer: trio.lowlevel.Task | None = None
+        self._runner: trio.lowlevel.Task | None = None
+        self._watcher: Callable[[bytes], bool] | None = None
+        self._ended: Callable[[BaseException | None], object] | None = None
+        self._is_taking = False
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the connection is known to be gone. Nothing is sent after that."""
+        return self._lost is not None
+
+    @property
+    def queued_bytes(self) -> int:
+        """Bytes that the other end has not received yet."""
+        return self._other._inbox_bytes
+
+    def send(self, data: bytes) -> bool:
+        """Sends ``data``; never blocks. Returns False if the link is lost, and drops the data."""
+        other = self._other
+        if self._lost is not None or self._finishing or other._lost is not None:
+            return False
+        other._inbox.append(data)
+        other._inbox_bytes += len(data)
+        if other._inbox_bytes > self.queue_bytes_max:
+            other._forget()
+            self._lose(f"the other end does not read: more than {self.queue_bytes_max} bytes wait to be sent")
+            return False
+        other._wake_receiver()
+        return True
+
+    async def receive(self) -> bytes:
+        """Waits for data and returns at least one byte. Raises ``LinkLost``, also when the other end has
+        closed."""
+        if self._inbox:
+            await trio.lowlevel.checkpoint()
+        while not self._inbox or self._lost is not None:
+            if self._lost is not None:
+                raise LinkLost(self._lost)
+            if self._other._lost is not None or self._other._finishing:
+                self._lose("the other end closed the connection")
+                continue
+            self._receiver = trio.lowlevel.current_task()
+            await trio.lowlevel.wait_task_rescheduled(self._abort_receiver)
+        return self._take()
+
+    async def receive_into(self, take: Callable[[bytes], bool]) -> None:
+        """Passes everything that arrives to ``take`` until it returns False. Raises ``LinkLost``, and
+        whatever ``take`` raises."""
+        while take(await self.receive()):
+            pass
+
+    def watch(
+        self, take: Callable[[bytes], bool], ended: Callable[[BaseException | None], object]
+    ) -> bool:
+        """Does the work of :meth:`receive_into` without a task; see
+        :class:`~quorate.router.links.link.ByteLink`. What the other end sends is taken before its
+        :meth:`send` returns, unless that is called by ``take``.
+        """
+        self._watcher, self._ended = take, ended
+        self._pass_on()
+        return True
+
+    def _pass_on(self) -> None:
+        """Passes on what has come, if the link is watched."""
+        while self._watcher is not None and not self._is_taking:
+            if self._lost is None and not self._inbox:
+                if self._other._lost is None and not self._other._finishing:
+                    return
+                self._lose("the other end closed the connection")
+            if self._lost is not None:
+                self._end_watch(LinkLost(self._lost))
+                return
+            self._is_taking = True
+            try:
+                goes_on = self._watcher(self._take())
+            except BaseException as error:
+                self._end_watch(error)
+                return
+            finally:
+                self._is_taking = False
+            if not goes_on:
+                self._end_watch(None)
+
+    def _end_watch(self, error: BaseException | None) -> None:
+        ended, self._watcher, self._ended = self._ended, None, None
+        if ended is not None:
+            ended(error)
+
+    def _take(self) -> bytes:
+        """Takes the first pieces of the inbox, no more than a socket would give at a time, so that other
+        tasks get a turn."""
+        inbox = self._inbox
+        data = inbox.popleft()
+        if inbox:
+            parts, size = [data], len(data)
+            while inbox and size + len(inbox[0]) <= RECEIVE_BYTES:
+                size += len(inbox[0])
+                parts.append(inbox.popleft())
+            data = b"".join(parts)
+        self._inbox_bytes -= len(data)
+        if not inbox:
+            other = self._other
+            other._wake_drainer()
+            other._wake_runner()
+        return data
+
+    async def run(self) -> None:
+        """Waits until the link is lost. There is nothing else to do."""
+        while self._lost is None:
+            if self._finishing and not self.queued_bytes:
+                self._lose("closed")
+                return
+            self._runner = trio.lowlevel.current_task()
+            await trio.lowlevel.wait_task_rescheduled(self._abort_runner)
+
+    async def drained(self) -> None:
+        """Waits until the other end has received everything or the link is lost. One task at a time may wait.
+        """
+        while self._lost is None and self._other._lost is None and self.queued_bytes:
+            self._drainer = trio.lowlevel.current_task()
+            await trio.lowlevel.wait_task_rescheduled(self._abort_drainer)
+
+    def finish(self) -> None:
+        """Accepts no more data, and closes the connection once the other end has received everything, while
+        :meth:`run` runs. Never blocks."""
+        self._finishing = True
+        self._other._wake_receiver()
+        self._wake_runner()
+
+    def close(self) -> None:
+        """Closes the connection and wakes the tasks that wait at both ends. Never blocks."""
+        self._lose("closed")
+
+    def fileno(self) -> int:
+        """Always -1."""
+        return -1
+
+    def _lose(self, reason: str) -> None:
+        if self._lost is None:
+            self._lost = reason
+            self._forget()
+            for end in (self, self._other):
+                end._wake_receiver()
+                end._wake_drainer()
+            self._wake_runner()
+
+    def _forget(self) -> None:
+        self._inbox.clear()
+        self._inbox_bytes = 0
+
+    # --- Waiting tasks --------------------------------------------------------------------------------
+
+    def _wake_receiver(self) -> None:
+        self._pass_on()
+        if self._receiver is not None:
+            task, self._receiver = self._receiver, None
+            trio.lowlevel.reschedule(task)
+
+    def _wake_drainer(self) -> None:
+        if self._drainer is not None:
+            task, self._drainer = self._drainer, None
+            trio.lowlevel.reschedule(task)
+
+    def _wake_runner(self) -> None:
+        if self._runner is not None:
+            task, self._runner = self._runner, None
+            trio.lowlevel.reschedule(task)
+
+    def _abort_receiver(self, _: object) -> trio.lowlevel.Abort:
+        self._receiver = None
+        return trio.lowlevel.Abort.SUCCEEDED
+
+    def _abort_drainer(self, _: object) -> trio.lowlevel.Abort:
+        self._drainer = None
+        return trio.lowlevel.Abort.SUCCEEDED
+
+    def _abort_runner(self, _: object) -> trio.lowlevel.Abort:
+        self._runner = None
+        return trio.lowlevel.Abort.SUCCEEDED
+
+
+def memory_pair(
+    near_bytes_max: int = QUEUE_BYTES_MAX, far_bytes_max: int = QUEUE_BYTES_MAX
+) -> tuple[MemoryLink, MemoryLink]:
+    """Returns two connected ends. The arguments limit how much sent data may wait for the other end."""
+    near, far = MemoryLink(near_bytes_max), MemoryLink(far_bytes_max)
+    near._other, far._other = far, near
+    return near, far

@@ -1,0 +1,155 @@
+"""The network as nodes and clients use it: connecting, listening, and moving bytes.
+
+:data:`SYSTEM` is the operating system's. Tests pass another one to a node (``quorate.shards.node.platform``)
+and to a client's ``dial``, and run whole clusters over a simulated network. The calls that move bytes take
+file descriptors, as the system's own do, so this layer adds no call of its own.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+from collections.abc import Callable, Sequence
+from typing import Any, Final, Protocol
+
+import trio
+
+from quorate.router.addresses import ANY_IPV6, numeric_address
+from quorate.router.links.dialing import open_socket
+from quorate.router.links.poller import SystemPoller
+
+CONNECT_S: Final = 1.9
+"""Connecting to a peer is cancelled after 2 s. This limit ends first, because its error says what did not
+answer."""
+
+
+class Socket(Protocol):
+    """A connected socket."""
+
+    def fileno(self) -> int:
+        """Its descriptor; -1 once it is closed."""
+
+    def shutdown(self, how: int, /) -> None:
+        """Ends the directions that ``how`` names. Raises ``OSError``."""
+
+    def close(self) -> None:
+        """Closes the socket. Tasks that wait for it get ``trio.ClosedResourceError``."""
+
+    def getpeername(self) -> Any:
+        """The address of the other end; its first item is the host. Raises ``OSError``."""
+
+
+class NetworkStream(Protocol):
+    """A connected stream."""
+
+    @property
+    def socket(self) -> Socket:
+        """The underlying socket."""
+
+    def setsockopt(self, level: int, option: int, value: int, /) -> None:
+        """Sets an option of the socket. Raises ``OSError``."""
+
+
+class Transfer(Protocol):
+    """Reads and writes connected streams by file descriptor."""
+
+    def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
+        """Writes and returns how many bytes were taken. Raises ``BlockingIOError`` if the socket takes none
+        now, or another ``OSError``."""
+
+    def read(self, descriptor: int, size: int, /) -> bytes:
+        """Returns up to ``size`` bytes, none at the end of the stream. Raises ``BlockingIOError`` if there is
+        nothing to read now, or another ``OSError``."""
+
+    async def wait_readable(self, descriptor: int, /) -> None:
+        """Waits until a read may succeed. Raises ``trio.ClosedResourceError`` or ``OSError``."""
+
+    async def wait_writable(self, descriptor: int, /) -> None:
+        """Waits until a write may succeed. Raises ``trio.ClosedResourceError`` or ``OSError``."""
+
+
+class Poller(Protocol):
+    """Polls many sockets at once; see :class:`quorate.router.links.poller.SystemPoller`."""
+
+    def watch(self, fd: int, arrived: Callable[[], None], /) -> None:
+        """Calls ``arrived`` whenever ``fd`` is readable. It must neither block nor raise."""
+
+    def forget(self, fd: int, /) -> None:
+        """Stops watching ``fd``. Call this before closing it."""
+
+    async def wait(self) -> None:
+        """Waits until a socket is readable or :meth:`wake` was called."""
+
+    async def wait_for_wake(self) -> None:
+        """Waits until :meth:`wake` was called, and ignores sockets meanwhile."""
+
+    def take(self) -> None:
+        """Calls the callback of every readable socket once. Never blocks."""
+
+    def wake(self) -> None:
+        """Makes the owner call :meth:`take` soon. Safe from any thread."""
+
+    def run_sync_soon(self, call: Callable[..., object], *args: Any) -> None:
+        """Lets the next :meth:`take` run ``call``, and wakes the owner for it. Safe from any thread."""
+
+    def close(self) -> None:
+        """Releases all resources."""
+
+
+class Network(Transfer, Protocol):
+    """Connects and listens."""
+
+    def poller(self) -> Poller:
+        """A new poller for streams of this network."""
+
+    async def dial(self, host: str, port: int) -> NetworkStream:
+        """Connects; may be cancelled. Raises ``OSError`` with a ``strerror`` that says in plain words what
+        failed."""
+
+    async def listen(self, host: str, port: int) -> Sequence[trio.abc.Listener[Any]]:
+        """Listens at an address. Every accepted stream is a :class:`NetworkStream`. ``::`` means all
+        addresses of the computer, IPv4 included. Raises ``OSError``."""
+
+
+def host_of(stream: NetworkStream) -> str:
+    """The host at the other end, for messages."""
+    try:
+        return str(stream.socket.getpeername()[0])
+    except OSError:  # The connection is already gone; the next read reports it.
+        return "unknown"
+
+
+async def open_stream(host: str, port: int, limit_s: float) -> trio.SocketStream:
+    """Connects over TCP, for programs on trio. Raises like
+    :func:`~quorate.router.links.dialing.open_socket`."""
+    return trio.SocketStream(trio.socket.from_stdlib_socket(await open_socket(host, port, limit_s)))
+
+
+class SystemNetwork:
+    """TCP of the operating system."""
+
+    __slots__ = ()
+
+    writev = staticmethod(os.writev)
+    read = staticmethod(os.read)
+    wait_readable = staticmethod(trio.lowlevel.wait_readable)
+    wait_writable = staticmethod(trio.lowlevel.wait_writable)
+
+    def poller(self) -> Poller:
+        return SystemPoller()
+
+    async def dial(self, host: str, port: int) -> NetworkStream:
+        return await open_stream(host, port, CONNECT_S)
+
+    async def listen(self, host: str, port: int) -> Sequence[trio.abc.Listener[Any]]:
+        number = numeric_address(host)
+        if number is not None:
+            host = str(number)
+        try:
+            # Without a host, trio listens on 0.0.0.0 and [::], as far as the system has them.
+            return await trio.open_tcp_listeners(port, host=None if number == ANY_IPV6 else host)
+        except UnicodeError as error:  # An empty label, or one over 63 bytes.
+            raise OSError(errno.EINVAL, f"{host!r} is not a host name") from error
+
+
+SYSTEM: Final = SystemNetwork()

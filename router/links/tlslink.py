@@ -1,0 +1,170 @@
+"""TLS between a :class:`~quorate.router.links.link.SocketLink` and its socket, under trio."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
+from typing import Any, Final, TypeVar
+
+import trio
+
+from quorate.router.links.network import NetworkStream, Transfer
+from quorate.router.tls import CLOSED_EARLY, NotTls, TlsFailed
+from quorate.router.tls.certificates import Credentials
+from quorate.router.tls.tlsrecords import TlsRecords
+from quorate.router.tls.tlssession import HANDSHAKE_BYTES_MAX, TlsSession
+from quorate.router.tls.x509 import Certificate
+
+S = TypeVar("S", bound=NetworkStream)
+
+NEEDS_TLS: Final = (
+    "it accepts TLS only; connect with a CA, a certificate and its key (tls-ca, tls-cert, tls-key)"
+)
+LINGER_S: Final = 1.0
+"""How long a node waits for a refused client to close the connection."""
+_READ_BYTES: Final = 16 * 1024
+_HANDSHAKE_RECORD: Final = b"\x16"
+"""The first byte of a TLS connection."""
+
+
+class TlsTransfer:
+    """Reads and writes the bytes of one connection in TLS records. It keeps the contract of
+    :class:`~quorate.router.links.network.Transfer` with one addition: after :meth:`writev` has raised
+    ``BlockingIOError``, the next call must begin with the same data, which is encrypted already."""
+
+    __slots__ = ("_records", "_transfer", "read", "session", "wait_writable", "writev")
+
+    def __init__(self, session: TlsSession, transfer: Transfer) -> None:
+        """``transfer`` moves the encrypted bytes. The handshake is complete. Call :meth:`wait_readable`
+        before a poller watches the socket: data may have arrived with the end of the handshake."""
+        self.session: Final = session
+        self._transfer: Final = transfer
+        self._records: Final = TlsRecords(session, transfer.writev, transfer.read)
+        self.writev: Final = self._records.writev
+        self.read: Final = self._records.read
+        self.wait_writable: Final = transfer.wait_writable
+
+    def wait_readable(self, descriptor: int, /) -> Coroutine[Any, Any, None]:
+        # Clients wait for each packet, so this is not a coroutine around another one.
+        return self._let_others_run() if self._records.has_early else self._transfer.wait_readable(descriptor)
+
+    @staticmethod
+    async def _let_others_run() -> None:
+        await trio.lowlevel.checkpoint()
+
+
+async def secure(
+    stream: Any, transfer: Transfer, credentials: Credentials, host: str | None = None, *,
+    accepts_tokens: bool = False, is_for_etcd: bool = False,
+) -> TlsTransfer:
+    """Shakes hands with the other end of ``stream``; see :class:`TlsSession` for the arguments. Returns what
+    a link needs to use it. Raises ``OSError``, with the reason in plain words as ``strerror``, and leaves the
+    stream open. May be cancelled."""
+    session = TlsSession(credentials, host, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd)
+    descriptor = stream.socket.fileno()
+    data = b""
+    try:
+        while True:
+            reply = session.advance(data)
+            if reply:
+                await _send(transfer, descriptor, reply)
+            if session.is_open:
+                return TlsTransfer(session, transfer)
+            data = await _receive(transfer, descriptor)
+            if not data:
+                raise TlsFailed(CLOSED_EARLY)
+    except TlsFailed as failure:
+        if failure.reply:
+            with suppress(OSError):  # The other end may not wait for the reason.
+                await _send(transfer, descriptor, failure.reply)
+        raise
+
+
+async def dial_secured(
+    dial: Callable[[], Awaitable[S]], transfer: Transfer, credentials: Credentials | None, host: str
+) -> tuple[S, Transfer]:
+    """Connects to ``host`` by ``dial``, with TLS if there are ``credentials``. Returns the stream, and what
+    moves the bytes of a link over it. Raises ``OSError`` with a readable ``strerror``."""
+    stream = await dial()
+    if credentials is None:
+        return stream, transfer
+    try:
+        return stream, await secure(stream, transfer, credentials, host)
+    except BaseException as error:
+        stream.socket.close()
+        if not (isinstance(error, NotTls) and credentials.allows_plaintext):
+            raise
+    return await dial(), transfer
+
+
+async def accept_secured(
+    stream: Any, transfer: Transfer, credentials: Credentials, limit_s: float, *,
+    refused: Callable[[str], bytes], check: Callable[[Certificate | None], str | None] | None = None,
+    accepts_tokens: bool = False, is_for_etcd: bool = False,
+) -> Transfer:
+    """Shakes hands with a program that has connected, within ``limit_s``. Returns what moves the bytes of a
+    link. ``check`` says why it refuses a certificate, and ``refused`` makes a frame that tells
+    the other end why. See :class:`TlsSession` for the last two arguments. If the connection is refused or
+    lost, closes it and raises ``OSError``."""
+    try:
+        with trio.move_on_after(limit_s):
+            return await _accept(stream, transfer, credentials, refused, check, accepts_tokens, is_for_etcd)
+        raise TlsFailed(f"it sent no TLS handshake within {limit_s:g} s")
+    except OSError:
+        try:
+            await see_off(stream, transfer)
+        finally:
+            stream.socket.close()
+        raise
+    except BaseException:
+        stream.socket.close()
+        raise
+
+
+async def _accept(
+    stream: Any, transfer: Transfer, credentials: Credentials, refused: Callable[[str], bytes],
+    check: Callable[[Certificate | None], str | None] | None, accepts_tokens: bool, is_for_etcd: bool,
+) -> Transfer:
+    first = await stream.socket.recv(1, trio.socket.MSG_PEEK)
+    if first != _HANDSHAKE_RECORD:
+        if not first or credentials.allows_plaintext:
+            return transfer  # After the end of the stream, the link finds that nothing follows.
+        await _send(transfer, stream.socket.fileno(), refused(NEEDS_TLS))
+        raise NotTls("it does not use TLS")
+    secured = await secure(
+        stream, transfer, credentials, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd
+    )
+    objection = secured.session.objection
+    if not objection and check is not None:
+        objection = check(secured.session.certificate) or ""
+    if objection:
+        await _send(secured, stream.socket.fileno(), refused(objection))
+        raise TlsFailed(objection)
+    return secured
+
+
+async def see_off(stream: Any, transfer: Transfer) -> None:
+    """Ends a refused connection so that the other end can read why. If it were closed while something is
+    unread, the system would drop what was sent."""
+    descriptor = stream.socket.fileno()
+    with suppress(OSError, trio.ClosedResourceError), trio.move_on_after(LINGER_S):
+        stream.socket.shutdown(trio.socket.SHUT_WR)
+        received = 0
+        while received < HANDSHAKE_BYTES_MAX and (data := await _receive(transfer, descriptor)):
+            received += len(data)
+
+
+async def _receive(transfer: Transfer, descriptor: int) -> bytes:
+    while True:
+        await transfer.wait_readable(descriptor)
+        with suppress(BlockingIOError):
+            return transfer.read(descriptor, _READ_BYTES)
+
+
+async def _send(transfer: Transfer, descriptor: int, data: bytes) -> None:
+    rest = memoryview(data)
+    while rest:
+        try:
+            rest = rest[transfer.writev(descriptor, [rest]) :]
+        except BlockingIOError:
+            await transfer.wait_writable(descriptor)

@@ -1,0 +1,23 @@
+"""Certificates, TLS without input or output, and the errors of TLS connections."""
+
+from __future__ import annotations
+
+import errno
+from typing import Final
+
+CLOSED_EARLY: Final = "it closed the connection during the TLS handshake"
+IS_PLAIN: Final = (
+    "it does not use TLS; connect without TLS, or start the node with --tls-cert, --tls-key and --tls-ca"
+)
+
+
+class TlsFailed(ConnectionError):
+    """A handshake failed. ``strerror`` says why, with the remedy. ``reply`` remains to be sent."""
+
+    def __init__(self, reason: str, reply: bytes = b"") -> None:
+        super().__init__(errno.EPROTO, reason)
+        self.reply: Final = reply
+
+
+class NotTls(TlsFailed):
+    """The other end does not use TLS."""

@@ -1,0 +1,292 @@
+"""Certificates: reads them from files, again when the files change, and says what is wrong with them."""
+
+from __future__ import annotations
+
+import os
+import ssl
+import stat
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from quorate.primitives.public import publish
+from quorate.router.small_files import read_small
+from quorate.router.tls.pem import certificates_in, fault_of_certificate, fault_of_key
+from quorate.router.tls.revoked import Revoked, read_revoked
+from quorate.router.tls.x509 import Certificate
+
+ENVIRONMENT: Final = {"ca": "QUORATE_TLS_CA", "cert": "QUORATE_TLS_CERT", "key": "QUORATE_TLS_KEY"}
+"""The environment variables with the default files of a client."""
+_CIPHERS_OF_1_2: Final = "ECDHE+AESGCM:ECDHE+CHACHA20"
+"""Those with forward secrecy and authenticated encryption, as HTTP/2 demands."""
+
+Stamp = tuple[tuple[int, int, int], ...]
+"""Inode, time of change and size of each file; zeros for one that cannot be found. A pipe or a device has its
+inode only: reading it changes its time."""
+
+
+class CertificateError(ValueError):
+    """A certificate or key cannot be used. The message names the file and the remedy."""
+
+
+@dataclass(frozen=True, slots=True)
+class Tls:
+    """The files of a TLS connection, in PEM format. They are read again when they change."""
+
+    ca: str | os.PathLike[str] | None = None
+    """Certificates of the authorities that sign the other end's certificate. Default: those that the system
+    trusts."""
+    cert: str | os.PathLike[str] | None = None
+    """The certificate that tells the other end who this is, followed by intermediate ones. Nodes require it,
+    unless they let in clients by their tokens alone."""
+    key: str | os.PathLike[str] | None = None
+    """The key of ``cert``. Default: ``cert`` contains it."""
+
+
+def with_environment(files: Tls) -> Tls:
+    """``files``, completed from the environment. Raises CertificateError for an empty name of a CA, which
+    would mean all that the system trusts."""
+    if files.ca == "":
+        raise CertificateError(
+            "the name of the CA's file is empty: name it, or leave it out to trust the system's authorities"
+        )
+    cert, key = files.cert, files.key
+    if cert is None and key is None:  # The key of another certificate would not fit.
+        cert = os.environ.get(ENVIRONMENT["cert"]) or None
+        key = os.environ.get(ENVIRONMENT["key"]) or None
+    return Tls(files.ca or os.environ.get(ENVIRONMENT["ca"]) or None, cert, key)
+
+
+class Credentials:
+    """The certificates of one end, ready for use."""
+
+    def __init__(
+        self, files: Tls, *, allows_plaintext: bool = False, accepts_tokens: bool = False,
+        protocols: Sequence[str] = (), check: Callable[[Tls], None] | None = None,
+        etcd_accepts_tls_1_2: bool = False,
+    ) -> None:
+        """``allows_plaintext``: whether to connect without TLS to a node that does not use it yet.
+        ``accepts_tokens``: whether ``accepting_clients`` lets in programs without a certificate.
+        ``protocols``: what they may choose to speak, by the names of ALPN. ``check`` may refuse files by
+        :class:`CertificateError`, which this raises as well. ``etcd_accepts_tls_1_2``: whether
+        ``accepting_etcd`` does; all others need TLS 1.3."""
+        self._check: Final = check
+        self.files: Final = files
+        self.allows_plaintext: Final = allows_plaintext
+        self._accepts_tokens: Final = accepts_tokens
+        self._protocols: Final = tuple(protocols)
+        self._etcd_accepts_tls_1_2: Final = etcd_accepts_tls_1_2
+        self._stamp: Stamp = _stamp(files)
+        """Of the files that are in use."""
+        self._faulty: Stamp = ()
+        """Of files that could not be used."""
+        self._is_told = False
+        """Whether the caller knows that they cannot be used."""
+        self._revoked: Revoked = frozenset()
+        self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = self._load()
+        """For connections to nodes, for those to this node, for those of clients that may show a token
+        instead of a certificate, and for those of etcd's clients."""
+
+    def refresh(self) -> bool:
+        """Reads the files again if they have changed, and returns whether new ones are in use. If they cannot
+        be used, those that were read before stay in use. Then this raises :class:`CertificateError` once, at
+        the second call that finds the same files: the first may have come while they were being written."""
+        stamp = _stamp(self.files)
+        if stamp == self._stamp or (stamp == self._faulty and self._is_told):
+            return False
+        try:
+            for path in (self.files.ca, self.files.cert, self.files.key):
+                if path is not None:
+                    read_file(os.fspath(path))  # OpenSSL would wait for a pipe, and read a device for ever.
+            contexts = self._load()
+        except CertificateError:
+            self._is_told = stamp == self._faulty
+            self._faulty = stamp
+            if self._is_told:
+                raise
+            return False
+        self._stamp, self._faulty, self._is_told = stamp, (), False
+        self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = contexts
+        return True
+
+    def _load(self) -> tuple[ssl.SSLContext, ssl.SSLContext, ssl.SSLContext, ssl.SSLContext]:
+        dialling, accepting = _context(self.files, is_server=False), _context(self.files, is_server=True)
+        for_clients = self._for_clients() if self._accepts_tokens or self._protocols else accepting
+        for_etcd = for_clients
+        if self._etcd_accepts_tls_1_2:
+            for_etcd = self._for_clients()
+            for_etcd.minimum_version = ssl.TLSVersion.TLSv1_2
+            for_etcd.set_ciphers(_CIPHERS_OF_1_2)
+            for_etcd.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
+        if self._check is not None:
+            self._check(self.files)
+        self._revoked = _load_revoked(self.files)
+        return dialling, accepting, for_clients, for_etcd
+
+    def _for_clients(self) -> ssl.SSLContext:
+        context = _context(self.files, is_server=True)
+        if self._accepts_tokens:
+            context.verify_mode = ssl.CERT_OPTIONAL  # A certificate that is shown is checked all the same.
+        if self._protocols:
+            context.set_alpn_protocols(self._protocols)
+        return context
+
+    def is_revoked(self, certificate: Certificate) -> bool:
+        """Whether the CA has revoked a certificate that TLS has accepted."""
+        return (certificate.issuer, certificate.serial) in self._revoked
+
+
+def _stamp(files: Tls) -> Stamp:
+    found = []
+    for path in (files.ca, files.cert, files.key):
+        try:
+            status = None if path is None else os.stat(path)
+        except OSError:
+            status = None
+        if status is None:
+            found.append((0, 0, 0))
+        elif stat.S_ISREG(status.st_mode):
+            found.append((status.st_ino, status.st_mtime_ns, status.st_size))
+        else:
+            found.append((status.st_ino, 0, 0))
+    return tuple(found)
+
+
+def _context(files: Tls, *, is_server: bool) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.verify_mode = ssl.CERT_REQUIRED
+    if is_server:
+        context.num_tickets = 0  # Connections last long, so resuming one would save nothing.
+    if files.ca is None:
+        context.load_default_certs(ssl.Purpose.CLIENT_AUTH if is_server else ssl.Purpose.SERVER_AUTH)
+    else:
+        _load_authorities(context, os.fspath(files.ca))
+    if files.cert is not None:
+        _load_own(context, os.fspath(files.cert), None if files.key is None else os.fspath(files.key))
+    elif files.key is not None:
+        raise CertificateError(f"the key {os.fspath(files.key)} needs its certificate as well")
+    return context
+
+
+def _load_authorities(context: ssl.SSLContext, path: str) -> None:
+    found = read_certificates(path, waits=True)
+    if not found:
+        raise CertificateError(f"{path} has no certificate in PEM format; name the file of the CA, ca.crt")
+    try:
+        context.load_verify_locations(cadata=b"".join(found))
+    except ssl.SSLError as error:
+        raise CertificateError(f"{path} is damaged ({reason_of(error)}); copy the CA's file again") from error
+
+
+def _load_revoked(files: Tls) -> Revoked:
+    if files.ca is None:
+        return frozenset()
+    path = os.fspath(files.ca)
+    content = read_file(path, waits=True)
+    try:
+        return read_revoked(content)
+    except ValueError as error:
+        raise CertificateError(f"{path} cannot be used: {error}; copy the CA's file again") from error
+
+
+def _load_own(context: ssl.SSLContext, cert: str, key: str | None) -> None:
+    """Loads a certificate and its key."""
+    try:
+        context.load_cert_chain(cert, key, password="")  # Without one it would ask at the terminal.
+    except OSError as error:
+        holder = cert if key is None else key
+        fault = fault_of_certificate(cert, read_file(cert, waits=True))
+        fault = fault or fault_of_key(holder, read_file(holder, waits=True))
+        if fault is None and reason_of(error) == "KEY_VALUES_MISMATCH":
+            fault = (
+                f"the key {holder} does not fit the certificate {cert}; use two that were created together"
+            )
+        raise CertificateError(
+            fault or f"{cert} or {holder} is damaged ({reason_of(error)}); copy them again"
+        ) from error
+
+
+def read_certificates(path: str, *, waits: bool = False) -> list[bytes]:
+    """The certificates in a file, in DER format. Raises :class:`CertificateError`. ``waits``: whether it may
+    be a pipe."""
+    try:
+        return certificates_in(read_file(path, waits=waits))
+    except CertificateError:
+        raise
+    except ValueError as error:
+        raise CertificateError(f"{path} is damaged: {error}; copy it again") from error
+
+
+def read_file(path: str, *, waits: bool = False) -> bytes:
+    """The content of a file. Raises :class:`CertificateError`. ``waits``: whether it may be a pipe."""
+    try:
+        return read_small(path, waits=waits)
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        remedy = "; let the user of this process read it" if type(error) is PermissionError else ""
+        raise CertificateError(f"cannot read {path}: {reason}{remedy}") from error
+
+
+def reason_of(error: OSError) -> str:
+    """What OpenSSL calls an error."""
+    reason = getattr(error, "reason", None)  # None for some, although Python's type stubs name a text.
+    return reason if isinstance(reason, str) else (error.strerror or str(error)).partition(" (_ssl.c")[0]
+
+
+# --- Failed handshakes ------------------------------------------------------------------------------------
+
+_ALERTS: Final = {
+    "CERTIFICATE_REQUIRED": (
+        "it requires a client certificate; name one with its key (tls-cert, tls-key), or start it with "
+        "--allow-token-only to use a token"
+    ),
+    "UNKNOWN_CA": "it does not trust the CA of this certificate; both ends need the same CA (tls-ca)",
+    "CERTIFICATE_EXPIRED": "this certificate has expired; create a new one with `quorate cert`",
+    "CERTIFICATE_UNKNOWN": "it does not accept this certificate; check its dates, its hosts and its CA",
+    "UNSUPPORTED_CERTIFICATE": "this certificate has another purpose; create one with `quorate cert`",
+    "BAD_CERTIFICATE": "it does not accept this certificate; check its dates, its hosts and its CA",
+    "PROTOCOL_VERSION": "it does not speak TLS 1.3; upgrade it",
+}
+"""By the alert that the other end sent, without its prefix."""
+REVOKED: Final = "the certificate was revoked; create a new one with `quorate cert`"
+_EXPIRED: Final = 10
+_NOT_YET_VALID: Final = 9
+_UNKNOWN_ISSUERS: Final = (2, 18, 19, 20, 21)
+_WRONG_NAMES: Final = (62, 64)
+_WRONG_PURPOSE: Final = 26
+
+
+def explain(error: ssl.SSLError, host: str | None, *, has_ca: bool = True) -> str:
+    """What went wrong in a TLS connection, with the remedy. ``host`` is the host that was dialled, None for
+    an incoming connection. ``has_ca``: whether a CA was named."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        code = getattr(error, "verify_code", None)
+        if code in _UNKNOWN_ISSUERS and not has_ca:
+            return "this system does not trust the CA of its certificate; name the cluster's (tls-ca)"
+        return _explain_verification(code, getattr(error, "verify_message", None) or reason_of(error), host)
+    reason = reason_of(error)
+    if reason == "PEER_DID_NOT_RETURN_A_CERTIFICATE":
+        return "it has sent no client certificate"
+    for alert, text in _ALERTS.items():
+        if reason.endswith(f"ALERT_{alert}"):
+            return text
+    return f"the TLS connection failed: {reason.lower().replace('_', ' ')}"
+
+
+def _explain_verification(code: object, message: object, host: str | None) -> str:
+    if code == _EXPIRED:
+        return "its certificate has expired; create a new one with `quorate cert`"
+    if code == _NOT_YET_VALID:
+        return "its certificate is not valid yet; compare the clocks of the two computers"
+    if code in _UNKNOWN_ISSUERS:
+        return "its certificate is not signed by the given CA (tls-ca)"
+    if code in _WRONG_NAMES:
+        return f"its certificate does not name {host}; add it: `quorate cert node NAME --host {host}`"
+    if code == _WRONG_PURPOSE:
+        wanted = "client's" if host is None else "node's"
+        return f"its certificate is not a {wanted}; create one with `quorate cert`"
+    return f"its certificate is not valid: {message}"
+
+
+publish(Tls)

@@ -1,0 +1,51 @@
+"""Certificates that a CA has revoked. Its lists are in the same file as its certificate, in PEM format."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, Final
+
+from quorate.router.tls.pem import certificates_in, lists_in
+from quorate.router.tls.x509 import issuer_of_list
+
+_LIST: Final = re.compile(rb"-----BEGIN X509 CRL-----.*?-----END X509 CRL-----", re.DOTALL)
+
+Revoked = frozenset[tuple[bytes, int]]
+"""The CA's name and the serial number of each revoked certificate."""
+
+
+def read_revoked(content: bytes) -> Revoked:
+    """What the lists in a file say. Raises ValueError. A list counts after its date of renewal, too."""
+    lists = lists_in(content)
+    if not lists:
+        return frozenset()
+    found: set[tuple[bytes, int]] = set()
+    try:
+        from cryptography import x509  # which takes time to load
+
+        authorities = [x509.load_der_x509_certificate(one) for one in certificates_in(content)]
+        for encoded in lists:
+            revoked = x509.load_der_x509_crl(encoded)
+            if not any(_has_signed(authority, revoked) for authority in authorities):
+                raise ValueError("a list of revoked certificates is from another CA")
+            issuer = issuer_of_list(encoded)
+            found.update((issuer, int(one.serial_number)) for one in revoked)
+    except ValueError:
+        raise
+    except Exception as error:  # The library's errors have no common class.
+        raise ValueError(f"a list of revoked certificates cannot be read: {error}") from error
+    return frozenset(found)
+
+
+def without_list(content: bytes, issuer: bytes) -> bytes:
+    """A file's content without the lists of the CA ``issuer``."""
+    from cryptography import x509
+
+    def kept(found: re.Match[bytes]) -> bytes:
+        return b"" if x509.load_pem_x509_crl(found[0]).issuer.public_bytes() == issuer else found[0]
+
+    return _LIST.sub(kept, content).rstrip() + b"\n"
+
+
+def _has_signed(authority: Any, revoked: Any) -> bool:
+    return bool(authority.subject == revoked.issuer and revoked.is_signature_valid(authority.public_key()))

@@ -1,0 +1,85 @@
+"""Moves the data of one connection in TLS records.
+
+Every packet passes through here, so this is compiled, unlike the tasks in
+:mod:`quorate.router.links.tlslink`.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from quorate.router.tls.tlssession import TlsSession
+
+CHUNK_BYTES: Final = 256 * 1024
+"""Data that is encrypted at a time."""
+
+
+class TlsRecords:
+    """Encrypts what a link writes, and decrypts what it reads."""
+
+    __slots__ = ("_early", "_length", "_read", "_rest", "_session", "_writev")
+
+    def __init__(
+        self, session: TlsSession, writev: Callable[[int, Sequence[memoryview]], int],
+        read: Callable[[int, int], bytes],
+    ) -> None:
+        """``writev`` and ``read`` move the encrypted bytes. The handshake is complete."""
+        self._session: Final = session
+        self._writev: Final = writev
+        self._read: Final = read
+        self._early = session.decrypt(b"")
+        self._rest: memoryview | None = None
+        """Records that the socket has not taken yet."""
+        self._length = 0
+        """How much data they hold."""
+
+    @property
+    def has_early(self) -> bool:
+        """Whether data has arrived with the end of the handshake and was not read yet."""
+        return bool(self._early)
+
+    def writev(self, descriptor: int, parts: Sequence[memoryview], /) -> int:
+        """Encrypts the first part, with those after it that fit into a chunk, and sends it."""
+        rest = self._rest
+        if rest is None:
+            data = parts[0]
+            if len(parts) > 1 or len(data) > CHUNK_BYTES:
+                data = _gather(parts)
+            self._length = len(data)
+            rest = memoryview(self._session.encrypt(data))
+            self._rest = rest  # In case that the socket is full.
+        sent = self._writev(descriptor, [rest])
+        if sent < len(rest):
+            self._rest = rest[sent:]
+            raise BlockingIOError(errno.EAGAIN, "the socket takes no more now")
+        self._rest = None
+        return self._length
+
+    def read(self, descriptor: int, size: int, /) -> bytes:
+        """Reads up to ``size`` encrypted bytes, and returns all data that is complete."""
+        if self._early:
+            early, self._early = self._early, b""
+            return early
+        encrypted = self._read(descriptor, size)
+        if not encrypted:
+            return b""
+        data = self._session.decrypt(encrypted)
+        if data or self._session.has_ended:
+            return data
+        raise BlockingIOError(errno.EAGAIN, "no record is complete yet")
+
+
+def _gather(parts: Sequence[memoryview]) -> memoryview:
+    first = parts[0]
+    if len(parts) == 1 or len(first) >= CHUNK_BYTES:
+        return first[:CHUNK_BYTES]
+    taken: list[memoryview] = []
+    size = 0
+    for part in parts:
+        if size + len(part) > CHUNK_BYTES:
+            break
+        taken.append(part)
+        size += len(part)
+    return memoryview(b"".join(taken))

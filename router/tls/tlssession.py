@@ -1,0 +1,141 @@
+"""TLS without input or output. Nodes and clients of every style share it.
+
+:mod:`quorate.router.links.tlslink` puts a :class:`TlsSession` between a link and its socket under trio, and
+:mod:`quorate.router.links.asynciolink` does so under asyncio. Plaintext connections do not pass through here.
+"""
+
+from __future__ import annotations
+
+import ssl
+from typing import Final
+
+from quorate.router.tls import IS_PLAIN, NotTls, TlsFailed
+from quorate.router.tls.certificates import REVOKED, Credentials, explain
+from quorate.router.tls.x509 import Certificate
+
+HANDSHAKE_BYTES_MAX: Final = 64 * 1024
+"""The most that is read from a program that has connected before its greeting is complete."""
+_RECORD_BYTES: Final = 16 * 1024
+"""The most that a TLS record holds."""
+_FIRST_BYTES: Final = frozenset(range(20, 25))
+"""With what a TLS record begins. A frame of Quorate begins with 0."""
+
+
+class TlsSession:
+    """One end of a TLS connection."""
+
+    __slots__ = (
+        "_credentials", "_fault", "_has_ca", "_host", "_incoming", "_is_known", "_outgoing", "_received",
+        "_tls", "certificate", "has_ended", "is_open",
+    )
+
+    def __init__(
+        self, credentials: Credentials, host: str | None, *, accepts_tokens: bool = False,
+        is_for_etcd: bool = False,
+    ) -> None:
+        """``host`` is the host that was dialled, which the certificate must name. None: this is a node that
+        was dialled. With ``accepts_tokens``, the other end may have no certificate, if the credentials permit
+        that, too. Then its token must be checked. ``is_for_etcd``: it has dialled a port for etcd."""
+        self._credentials: Final = credentials
+        self._host: Final = host
+        self._has_ca: Final = credentials.files.ca is not None
+        self._incoming: Final = ssl.MemoryBIO()
+        self._outgoing: Final = ssl.MemoryBIO()
+        accepting = credentials.accepting_clients if accepts_tokens else credentials.accepting
+        if is_for_etcd:
+            accepting = credentials.accepting_etcd
+        context = accepting if host is None else credentials.dialling
+        self._tls: Final = context.wrap_bio(
+            self._incoming, self._outgoing, server_side=host is None, server_hostname=host
+        )
+        self._received = 0
+        """Bytes that arrived before the other end was known."""
+        self._is_known = host is not None
+        self.certificate: Certificate | None = None
+        """The other end's, once the handshake is complete; None if it has shown none."""
+        self._fault = ""
+        """Why that certificate cannot be read."""
+        self.is_open = False
+        """Whether the handshake is complete."""
+        self.has_ended = False
+        """Whether the other end has said that it sends no more."""
+
+    def advance(self, data: bytes) -> bytes:
+        """Takes what arrived during the handshake, at first nothing, and returns what to send. Raises
+        :class:`TlsFailed`."""
+        if data and not self._received and data[0] not in _FIRST_BYTES:
+            raise NotTls(IS_PLAIN)
+        self._received += len(data)
+        if self._received > HANDSHAKE_BYTES_MAX:
+            raise TlsFailed(f"its TLS handshake has more than {HANDSHAKE_BYTES_MAX} bytes")
+        self._incoming.write(data)
+        try:
+            self._tls.do_handshake()
+            self._read_certificate()
+            if self._host is not None and self.objection:
+                raise TlsFailed(self.objection)
+            self.is_open = True
+        except ssl.SSLWantReadError:
+            pass
+        except ssl.SSLError as error:
+            raise TlsFailed(explain(error, self._host, has_ca=self._has_ca), self._outgoing.read()) from error
+        return self._outgoing.read()
+
+    def trust(self) -> None:
+        """The program that has connected is known now, so it may send as much as it likes."""
+        self._is_known = True
+
+    def encrypt(self, data: bytes | memoryview) -> bytes:
+        """Returns ``data`` in records that are as large as possible. Raises :class:`TlsFailed` if the other
+        end has ended the connection."""
+        try:
+            self._tls.write(data)
+        except ssl.SSLError as error:
+            raise TlsFailed("the other end closed the connection") from error
+        return self._outgoing.read()
+
+    def decrypt(self, data: bytes) -> bytes:
+        """Returns everything that ``data`` completes, which may be nothing. Raises :class:`TlsFailed`."""
+        if not self._is_known:
+            if self._received > HANDSHAKE_BYTES_MAX:
+                raise TlsFailed(f"it has sent more than {HANDSHAKE_BYTES_MAX} bytes before its greeting")
+            self._received += len(data)
+        self._incoming.write(data)
+        first = self._read_record()
+        if not first or not self._incoming.pending:  # Mostly, one record has come.
+            return first
+        parts = [first]
+        while self._incoming.pending:
+            part = self._read_record()
+            if not part:
+                break
+            parts.append(part)
+        return b"".join(parts)
+
+    def _read_record(self) -> bytes:
+        """The data of the next record; nothing if it is incomplete, or the last one."""
+        try:
+            data: bytes = self._tls.read(_RECORD_BYTES)
+        except ssl.SSLWantReadError:
+            return b""
+        except ssl.SSLError as error:
+            raise TlsFailed(explain(error, self._host, has_ca=self._has_ca), self._outgoing.read()) from error
+        self.has_ended = not data
+        return data
+
+    @property
+    def is_revoked(self) -> bool:
+        """Whether the CA has revoked the other end's certificate, as far as this end knows now."""
+        return self.certificate is not None and self._credentials.is_revoked(self.certificate)
+
+    @property
+    def objection(self) -> str:
+        """Why the other end's certificate will not do, although it is valid; empty if it will."""
+        return REVOKED if self.is_revoked else self._fault
+
+    def _read_certificate(self) -> None:
+        encoded = self._tls.getpeercert(binary_form=True)
+        try:
+            self.certificate = Certificate(encoded) if encoded else None
+        except ValueError as error:
+            self._fault = f"its certificate cannot be read ({error}); create one with `quorate cert`"

@@ -1,0 +1,318 @@
+"""The state machine of one connection of the client protocol, the same for both ends.
+
+It has no socket: received bytes go in, frames come out, and every frame to be sent passes through it. One
+table says which frames each end may send in which state. A frame from the other end that breaks it raises
+:class:`~quorate.ProtocolError`; a frame of this end raises :class:`LocalProtocolError`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import Enum
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import InvariantViolation, ProtocolError
+from quorate.primitives.wire.codec import pack, unpack
+from quorate.primitives.wire.limits import (
+    CLIENT_FRAME_BYTES_MAX,
+    NAME_BYTES_MAX,
+    NODE_FRAME_BYTES_MAX,
+    UNAUTHENTICATED_FRAME_BYTES_MAX,
+)
+from quorate.router.wire.frames import (
+    KIND_NAMES,
+    VERSION,
+    FrameKind,
+    Splitter,
+    decode_control,
+    encode_control,
+    malformed,
+)
+
+REFUSAL_CHARS_MAX: Final = 1000
+
+
+class LocalProtocolError(InvariantViolation):
+    """This end tried to send a frame that the protocol does not allow here: a bug in this process."""
+
+
+class Role(Enum):
+    """An end of a connection."""
+
+    CLIENT = "client"
+    NODE = "node"
+
+
+class State(Enum):
+    """A connection's state. Both ends go through the same states."""
+
+    START = "start"
+    """Waiting for the client's HELLO."""
+    GREETED = "greeted"
+    """Waiting for the node's WELCOME or REFUSED."""
+    OPEN = "open"
+    LEAVING = "leaving"
+    """The node is stopping, but still answers."""
+    CLOSED = "closed"
+    """The connection was refused, or ended by a frame that was not allowed. No more frames follow."""
+
+
+def _to(state: State, *kinds: int) -> dict[int, State]:
+    return dict.fromkeys(kinds, state)
+
+
+_REQUESTS: Final = (
+    FrameKind.OPS, FrameKind.MAP_REQUEST, FrameKind.KEEPALIVE, FrameKind.STATUS_REQUEST, FrameKind.WATCH,
+    FrameKind.CREDIT, FrameKind.UNWATCH, FrameKind.ADMIN, FrameKind.TRACES,
+)
+_REPLIES: Final = (
+    FrameKind.ANSWERS, FrameKind.MAP, FrameKind.KEEPALIVE_REPLY, FrameKind.STATUS, FrameKind.LEADERS,
+    FrameKind.WATCHING, FrameKind.WATCH_ENDED, FrameKind.EVENTS, FrameKind.MARKS, FrameKind.ADMIN_REPLY,
+)
+_REFUSED: Final = _to(State.CLOSED, FrameKind.REFUSED)
+
+TRANSITIONS: Final[dict[tuple[State, Role], dict[int, State]]] = {
+    (State.START, Role.CLIENT): _to(State.GREETED, FrameKind.HELLO),
+    (State.START, Role.NODE): _REFUSED,
+    (State.GREETED, Role.CLIENT): {},
+    (State.GREETED, Role.NODE): _to(State.OPEN, FrameKind.WELCOME) | _REFUSED,
+    (State.OPEN, Role.CLIENT): _to(State.OPEN, *_REQUESTS),
+    (State.OPEN, Role.NODE): _to(State.OPEN, *_REPLIES) | _to(State.LEAVING, FrameKind.GOODBYE) | _REFUSED,
+    (State.LEAVING, Role.CLIENT): _to(State.LEAVING, *_REQUESTS),
+    (State.LEAVING, Role.NODE): _to(State.LEAVING, *_REPLIES) | _REFUSED,
+    (State.CLOSED, Role.CLIENT): {},
+    (State.CLOSED, Role.NODE): {},
+}
+"""For each state and sending end: the frames that it may send, with the state after each."""
+
+
+class Capabilities(NamedTuple):
+    """The protocol versions and features of one end. HELLO and WELCOME carry them as their blob."""
+
+    lowest: int
+    highest: int
+    """The highest version, inclusive."""
+    features: tuple[str, ...] = ()
+    """Abilities beyond those of the versions."""
+
+    def __str__(self) -> str:
+        if self.lowest == self.highest:
+            return f"version {self.lowest}"
+        return f"versions {self.lowest} to {self.highest}"
+
+
+MOVES: Final = "moves"
+"""The feature of following slots to other groups: keepalives name slots and the version of the shard map."""
+JOINS: Final = "joins"
+"""The feature of slots that join a client's registration in their new group: the shard map comes with the
+cluster's level, which says whether groups take JOIN."""
+TRACES: Final = "traces"
+"""The feature of naming the traces that requests belong to."""
+CAPABILITIES: Final = Capabilities(VERSION, VERSION, (MOVES, TRACES, JOINS))
+"""Versions and features of this release, as a client and as a node."""
+
+
+class Negotiated(NamedTuple):
+    """The version and the features that both ends use."""
+
+    version: int
+    features: tuple[str, ...] = ()
+
+
+class NoCommonVersion(ProtocolError):
+    """The two ends have no version in common."""
+
+
+def negotiate(client: Capabilities, node: Capabilities) -> Negotiated:
+    """Chooses the highest version and all features that both ends have. Raises :class:`NoCommonVersion`,
+    which names both ranges and the end to upgrade."""
+    version = min(client.highest, node.highest)
+    if version < max(client.lowest, node.lowest):
+        older = "client" if client.highest < node.lowest else "node"
+        raise NoCommonVersion(f"the client speaks protocol {client}, the node {node}: upgrade the {older}")
+    return Negotiated(version, tuple(feature for feature in client.features if feature in node.features))
+
+
+class Connection:
+    """One end of a connection. ``role`` is this end's."""
+
+    __slots__ = ("_ours", "_role", "_splitter", "_state", "_theirs", "negotiated")
+
+    def __init__(self, role: Role) -> None:
+        self.negotiated = Negotiated(VERSION)
+        """Valid once the connection is open."""
+        self._role = role
+        self._splitter = Splitter(UNAUTHENTICATED_FRAME_BYTES_MAX)
+        self.state = State.START
+
+    @property
+    def state(self) -> State:
+        return self._state
+
+    @state.setter
+    def state(self, state: State) -> None:
+        is_client = self._role is Role.CLIENT
+        self._state = state
+        self._ours = TRANSITIONS[state, self._role]
+        self._theirs = TRANSITIONS[state, Role.NODE if is_client else Role.CLIENT]
+        if self.is_open:
+            self._splitter.frame_bytes_max = NODE_FRAME_BYTES_MAX if is_client else CLIENT_FRAME_BYTES_MAX
+
+    @property
+    def is_open(self) -> bool:
+        """Whether requests and answers may be sent."""
+        return self._state is State.OPEN or self._state is State.LEAVING
+
+    def sending(self, frame: bytes) -> bytes:
+        """Returns ``frame``, one whole frame. Raises :class:`LocalProtocolError` if it may not be sent now.
+        """
+        after = self._ours.get(frame[4])
+        if after is None:
+            raise LocalProtocolError(self._refusal(self._role, frame[4]))
+        if after is not self._state:
+            self.state = after
+        return frame
+
+    def sending_all(self, frames: Sequence[bytes]) -> bytes:
+        """Joins whole frames, without those that follow a frame that ends the connection. Raises
+        :class:`LocalProtocolError` for a frame that may not be sent now."""
+        sent = [self.sending(frame) for frame in frames if self.is_open]
+        return sent[0] if len(sent) == 1 else b"".join(sent)
+
+    def receive(self, data: bytes) -> Iterator[tuple[int, bytes]]:
+        """Yields kind and payload of each frame that ``data`` completes. Take all of them before the next
+        call. The state changes before a frame is yielded, so the caller can answer it at once. Raises
+        :class:`ProtocolError`; the state is then CLOSED."""
+        try:
+            self._splitter.push(data)
+            while (frame := self._splitter.pop()) is not None:
+                after = self._theirs.get(frame[0])
+                if after is None:
+                    peer = Role.NODE if self._role is Role.CLIENT else Role.CLIENT
+                    raise ProtocolError(self._refusal(peer, frame[0]))
+                if after is not self._state:
+                    self.state = after
+                yield frame
+        except ProtocolError:
+            self.state = State.CLOSED
+            raise
+
+    def _refusal(self, sender: Role, kind: int) -> str:
+        name = KIND_NAMES.get(kind, f"kind {kind}")
+        return f"a {sender.value} may not send {name} in state {self.state.value!r}"
+
+
+class Hello(NamedTuple):
+    """The client's introduction."""
+
+    name: str
+    capabilities: Capabilities
+    has_range: bool
+    """Whether the client sent a range of versions. If not, it expects none in WELCOME."""
+    token: str = ""
+    """The client's token, which identifies its user; empty if it has sent none."""
+
+
+class Welcome(NamedTuple):
+    """The node's introduction."""
+
+    version: int
+    """The version that the connection uses from here on."""
+    cluster_id: bytes
+    node_id: int
+    boot_id: bytes
+    map_version: int
+    capabilities: Capabilities | None = None
+    """None if the node sent none."""
+
+
+_GREETING: Final = 2
+"""The first item of every HELLO. Nodes that know no version ranges accept no other number, and ignore the
+blob."""
+
+
+def encode_hello(name: str, capabilities: Capabilities = CAPABILITIES, token: str = "") -> bytes:
+    """Encodes the client's first frame. ``name`` is shown to people, and cut to ``NAME_BYTES_MAX`` bytes."""
+    cut = name.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
+    return encode_control(FrameKind.HELLO, [_GREETING, cut], _encode_capabilities(capabilities, token))
+
+
+def decode_hello(payload: bytes) -> Hello:
+    """Raises :class:`ProtocolError`."""
+    (version, name), blob = _items(payload, FrameKind.HELLO, (int, str))
+    if blob == _OWN:  # Most clients have this release's capabilities, and no token.
+        return Hello(name, CAPABILITIES, True)
+    if not blob:
+        return Hello(name, Capabilities(version, version), False)
+    capabilities, more = _decode_capabilities(blob, FrameKind.HELLO)
+    token = more[0] if more and type(more[0]) is str else ""
+    return Hello(name, capabilities, True, token)
+
+
+def encode_welcome(welcome: Welcome) -> bytes:
+    """Encodes the node's first frame."""
+    *items, capabilities = welcome
+    blob = b"" if capabilities is None else _encode_capabilities(capabilities)
+    return encode_control(FrameKind.WELCOME, items, blob)
+
+
+def decode_welcome(payload: bytes) -> Welcome:
+    """Raises :class:`ProtocolError`."""
+    items, blob = _items(payload, FrameKind.WELCOME, (int, bytes, int, bytes, int))
+    version, cluster_id, node_id, boot_id, map_version = items
+    if len(cluster_id) != 16 or len(boot_id) != 16:
+        raise ProtocolError("a WELCOME has a cluster id or boot id that is not 16 bytes long")
+    capabilities = _decode_capabilities(blob, FrameKind.WELCOME)[0] if blob else None
+    return Welcome(version, cluster_id, node_id, boot_id, map_version, capabilities)
+
+
+def accept_welcome(welcome: Welcome, capabilities: Capabilities = CAPABILITIES) -> Negotiated:
+    """Negotiates with a node, for a client that has ``capabilities``. Raises :class:`ProtocolError` if there
+    is no common version, or if the node chose another one."""
+    offered = welcome.capabilities or Capabilities(welcome.version, welcome.version)
+    negotiated = negotiate(capabilities, offered)
+    if negotiated.version != welcome.version:
+        raise ProtocolError(f"the node chose version {welcome.version}, not {negotiated.version}")
+    return negotiated
+
+
+def _encode_capabilities(capabilities: Capabilities, token: str = "") -> bytes:
+    items: list[Any] = [capabilities.lowest, capabilities.highest, list(capabilities.features)]
+    return pack([*items, token] if token else items)
+
+
+_OWN: Final = _encode_capabilities(CAPABILITIES)
+
+
+def _decode_capabilities(blob: bytes, kind: int) -> tuple[Capabilities, list[Any]]:
+    """Also returns the items behind, to which later releases may add."""
+    try:
+        items = unpack(blob)
+    except ValueError as error:
+        raise ProtocolError(f"the blob of {KIND_NAMES[kind]} cannot be decoded: {error}") from error
+    if [type(item) for item in items[:3]] == [int, int, list]:
+        lowest, highest, features = items[:3]
+        if 0 < lowest <= highest and all(type(feature) is str for feature in features):
+            return Capabilities(lowest, highest, tuple(features)), items[3:]
+    expected = "[lowest version, highest version, [feature, …]]"
+    raise ProtocolError(f"malformed blob of {KIND_NAMES[kind]}: {str(items[:3])[:100]}; expected {expected}")
+
+
+def encode_refused(code: str, text: str) -> bytes:
+    """Encodes the frame after which a node closes. ``code`` is for programs, ``text`` for people, cut to
+    ``REFUSAL_CHARS_MAX``."""
+    return encode_control(FrameKind.REFUSED, [code, text[:REFUSAL_CHARS_MAX]])
+
+
+def decode_refused(payload: bytes) -> tuple[str, str]:
+    """Returns code and text of a refusal. Raises :class:`ProtocolError`."""
+    (code, text), _ = _items(payload, FrameKind.REFUSED, (str, str))
+    return str(code), str(text)
+
+
+def _items(payload: bytes, kind: int, types: tuple[type, ...]) -> tuple[list[Any], bytes]:
+    """Returns envelope and blob of a control frame whose items must have these types."""
+    items, blob = decode_control(payload)
+    if tuple(type(item) for item in items) != types:
+        raise malformed(kind, items)
+    return items, blob

@@ -1,0 +1,250 @@
+"""The frames of watches.
+
+A watch sends the events of one partition from one replica over one connection. The client chooses its id and
+uses it once on that connection. An EVENTS frame is a sequence of parts, each ``u32 length of the rest | u64
+watch id | events``. An event is ``u32 length of the rest | u64 revision | u16 number | u8 kind | u8 flags |
+u16 key length | u32 value length | u32 previous length | key | value | previous value``. Events are encoded
+once for all watches that get them, since only the watch id differs.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Any, Final, NamedTuple
+
+from quorate.primitives.errors import ProtocolError
+from quorate.primitives.wire.limits import KEY_BYTES_MAX, NODE_FRAME_BYTES_MAX, WATCH_CREDIT_MAX
+from quorate.primitives.wire.position import WHOLE
+from quorate.router.wire.frames import FrameKind, decode_control, encode_control, encode_frame, malformed
+
+FILTER_BYTES_MAX: Final = KEY_BYTES_MAX + 16
+FROM_NOW: Final = -1
+"""Start at the replica's revision when the WATCH arrives."""
+
+_PART: Final = struct.Struct(">IQ")
+_EVENT: Final = struct.Struct(">IQHBBHII")
+_HAS_PREVIOUS: Final = 1
+_NUMBER_BITS: Final = (64, 32, 16, 32, 16, 64, 16, 8)
+"""The sizes of the first numbers in a WATCH, from its id to the primitive's type."""
+PART_OVERHEAD_BYTES: Final = _PART.size
+EVENT_OVERHEAD_BYTES: Final = _EVENT.size
+
+
+class WatchFlag:
+    """Options of a WATCH. Add them up."""
+
+    PREFIX: Final = 1
+    """The filter is a prefix of keys, not one key."""
+    PREVIOUS: Final = 2
+    """Events carry the previous value, if it is still known."""
+
+
+class WatchRequest(NamedTuple):
+    """The envelope of WATCH."""
+
+    watch: int
+    group: int
+    slot: int
+    epoch: int
+    """The slot's epoch in the client's shard map."""
+    primitive_slot: int
+    primitive_revision: int
+    partition: int
+    type: int
+    after: int
+    """Send the events above this revision; ``FROM_NOW`` means only new ones."""
+    flags: int
+    filter: bytes
+    """An encoded key, or a prefix; empty for all keys. Events without a key (CLEARED, DELETED) pass every
+    filter."""
+    credit: int
+    """How many bytes of events the node may send ahead, not counting the heads of parts. It sends while any
+    credit is left, so the last event may exceed it."""
+    number: int = WHOLE
+    """For the revision ``after``: send its events with higher numbers than this."""
+
+    def start(self, applied: int) -> tuple[int, int]:
+        """The last revision and event number that the client has, at a replica that has applied everything up
+        to ``applied``."""
+        return (applied, WHOLE) if self.after < 0 else (self.after, self.number)
+
+    def complete_up_to(self, applied: int) -> int:
+        """The revision up to which the client has all events, if that replica serves the watch."""
+        revision, number = self.start(applied)
+        return revision if number == WHOLE else max(revision - 1, 0)
+
+
+class Watermark(NamedTuple):
+    """An item of MARKS: a watch has received all its events up to a revision. It has two to four parts.
+
+    ``[group, revision]`` is for all *covered* watches of the group on this connection; a new watch is not
+    covered. ``[group, revision, watch]`` is for one watch, and covers it from now on. ``[group, revision,
+    watch, False]`` is for one watch, and no longer covers it, because it lacks credit or falls behind.
+    """
+
+    group: int
+    revision: int
+    watch: int | None = None
+    covered: bool = True
+
+
+class WireEvent(NamedTuple):
+    """An event on the wire."""
+
+    revision: int
+    number: int
+    """Its position among the events of the revision."""
+    kind: int
+    key: bytes
+    value: bytes
+    previous: bytes | None
+    """The replaced value if the client asked for it, there was one, and it is still known."""
+
+
+def encode_event(
+    revision: int, number: int, kind: int, key: bytes, value: bytes, previous: bytes | None = None
+) -> bytes:
+    """Encodes an event within a part."""
+    former = previous or b""
+    rest = _EVENT.size - 4 + len(key) + len(value) + len(former)
+    flags = 0 if previous is None else _HAS_PREVIOUS
+    head = _EVENT.pack(rest, revision, number, kind, flags, len(key), len(value), len(former))
+    return b"".join((head, key, value, former))
+
+
+def encode_part(watch: int, events: bytes) -> bytes:
+    """Encodes a part of EVENTS: events for one watch."""
+    return _PART.pack(8 + len(events), watch) + events
+
+
+def encode_events(parts: bytes) -> bytes:
+    """Encodes an EVENTS frame of encoded parts, which have at most ``NODE_FRAME_BYTES_MAX`` together."""
+    return encode_frame(FrameKind.EVENTS, parts, NODE_FRAME_BYTES_MAX)
+
+
+def decode_events(payload: bytes) -> Iterator[tuple[int, WireEvent, int]]:
+    """Yields watch id, event and size of each event in an EVENTS frame. The size counts against credit.
+    Raises :class:`ProtocolError`."""
+    at, end = 0, len(payload)
+    while at < end:
+        if at + _PART.size > end:
+            raise ProtocolError("a part of EVENTS is cut short")
+        size, watch = _PART.unpack_from(payload, at)
+        start = at + _PART.size
+        at += 4 + size
+        if size < 8 or at > end:
+            raise ProtocolError("a part's length does not fit its EVENTS")
+        while start < at:
+            event, start = _decode_event(payload, start, at)
+            yield watch, *event
+
+
+def _decode_event(payload: bytes, at: int, end: int) -> tuple[tuple[WireEvent, int], int]:
+    start = at + _EVENT.size
+    if start > end:
+        raise ProtocolError("an event is cut short")
+    size, revision, number, kind, flags, key_length, value_length, former_length = _EVENT.unpack_from(
+        payload, at
+    )
+    value_at = start + key_length
+    former_at = value_at + value_length
+    after = former_at + former_length
+    if at + 4 + size != after or after > end:
+        raise ProtocolError("an event's length does not fit its part")
+    former = payload[former_at:after] if flags & _HAS_PREVIOUS else None
+    event = WireEvent(
+        revision, number, kind, payload[start:value_at], payload[value_at:former_at], former
+    )
+    return (event, after - at), after
+
+
+def encode_watch(request: WatchRequest) -> bytes:
+    """Encodes a WATCH frame."""
+    return encode_control(FrameKind.WATCH, list(request))
+
+
+def decode_watch(payload: bytes) -> WatchRequest:
+    """Raises :class:`ProtocolError`."""
+    items, _ = decode_control(payload)
+    if len(items) != len(WatchRequest._fields):
+        raise malformed(FrameKind.WATCH, items)
+    # Check first: compiled code cannot read a field whose value has another type.
+    *numbers, after, flags, chosen, credit, number = items
+    if (
+        not all(_is_number(item, 1 << bits) for item, bits in zip(numbers, _NUMBER_BITS, strict=True))
+        or type(after) is not int or not FROM_NOW <= after < 1 << 64
+        or not _is_number(flags, 1 << 2)
+        or type(chosen) is not bytes or len(chosen) > FILTER_BYTES_MAX
+        or not _is_number(credit, WATCH_CREDIT_MAX + 1)
+        or not _is_number(number, 1 << 16)
+    ):
+        raise malformed(FrameKind.WATCH, items)
+    return WatchRequest(*items)
+
+
+def decode_credit(payload: bytes) -> tuple[int, int]:
+    """Returns watch id and bytes of a CREDIT. Raises :class:`ProtocolError`."""
+    items, _ = decode_control(payload)
+    if len(items) != 2 or not _is_number(items[0], 1 << 64) or not _is_number(items[1], WATCH_CREDIT_MAX + 1):
+        raise malformed(FrameKind.CREDIT, items)
+    return items[0], items[1]
+
+
+def decode_unwatch(payload: bytes) -> int:
+    """Returns the watch id of an UNWATCH. Raises :class:`ProtocolError`."""
+    items, _ = decode_control(payload)
+    if len(items) != 1 or not _is_number(items[0], 1 << 64):
+        raise malformed(FrameKind.UNWATCH, items)
+    return int(items[0])
+
+
+def decode_watching(payload: bytes) -> tuple[int, int, int]:
+    """Returns watch id, group and revision of a WATCHING. Raises :class:`ProtocolError`."""
+    items, _ = decode_control(payload)
+    if len(items) != 3 or not all(_is_number(item, 1 << 64) for item in items):
+        raise malformed(FrameKind.WATCHING, items)
+    return items[0], items[1], items[2]
+
+
+def decode_watch_ended(payload: bytes) -> tuple[int, int, str]:
+    """Returns watch id, code and text of a WATCH_ENDED. Raises :class:`ProtocolError`."""
+    items, _ = decode_control(payload)
+    if (
+        len(items) != 3 or not _is_number(items[0], 1 << 64) or not _is_number(items[1], 256)
+        or type(items[2]) is not str
+    ):
+        raise malformed(FrameKind.WATCH_ENDED, items)
+    return items[0], items[1], items[2]
+
+
+def encode_watermarks(marks: list[Watermark]) -> bytes:
+    """Encodes a MARKS frame."""
+    return encode_control(FrameKind.MARKS, [_watermark_item(mark) for mark in marks])
+
+
+def _watermark_item(mark: Watermark) -> list[Any]:
+    if mark.watch is None:
+        return [mark.group, mark.revision]
+    item: list[Any] = [mark.group, mark.revision, mark.watch]
+    return item if mark.covered else [*item, False]
+
+
+def decode_watermarks(payload: bytes) -> list[Watermark]:
+    """Returns the watermarks of a MARKS, in order. Raises :class:`ProtocolError`."""
+    items, _ = decode_control(payload)
+    return [_watermark_of(item) for item in items]
+
+
+def _watermark_of(item: Any) -> Watermark:
+    if (
+        type(item) is not list or not 2 <= len(item) <= 4
+        or not all(_is_number(number, 1 << 64) for number in item[:3])
+        or (len(item) == 4 and item[3] is not False)
+    ):
+        raise malformed(FrameKind.MARKS, [item])
+    return Watermark(*item)
+
+
+def _is_number(item: Any, below: int) -> bool:
+    return type(item) is int and 0 <= item < below

@@ -1,0 +1,1 @@
+"""etcd's services, except Watch: keys, leases, locks, elections, and those for operators."""

@@ -1,0 +1,94 @@
+"""Imports and pickles of the last release work, although its modules have moved."""
+
+from __future__ import annotations
+
+import ast
+import dataclasses
+import os
+import pickle
+import subprocess
+import sys
+from importlib import import_module
+from typing import get_type_hints
+
+import pytest
+
+import quorate
+import quorate.blocking
+from quorate._former_paths import MOVED
+from tests.compat.former import RELEASES, take_former_release
+from tests.helpers.waiting import GUARD_S
+
+CLASSES = {name: kind for name in quorate.__all__ if isinstance(kind := getattr(quorate, name), type)}
+OBJECTS = (
+    "[quorate.Event('put', 'k', 1), quorate.Stale(2), quorate.EtcdPut(b'k', b'v'), quorate.Put('k', 1),"
+    " quorate.QueueFull('full'), quorate.SessionLost('lost')]"
+)
+
+
+@pytest.fixture(scope="module")
+def former(tmp_path_factory):
+    return take_former_release(tmp_path_factory.mktemp("former"), RELEASES[-1])
+
+
+def run(folder, *arguments, given=b""):
+    return subprocess.run(
+        [sys.executable, *arguments], cwd=folder, env={**os.environ, "PYTHONPATH": str(folder)}, input=given,
+        stdout=subprocess.PIPE, timeout=GUARD_S, check=True,
+    ).stdout
+
+
+def test_a_former_path_gives_the_very_module_of_today():
+    for before, today in MOVED.items():
+        module = import_module(f"quorate.{before}")
+        assert module is import_module(f"quorate.{today}")
+        assert module.__name__ == f"quorate.{today}"
+    with pytest.raises(ModuleNotFoundError):
+        import_module("quorate.primitives.never")
+
+
+def test_every_module_of_the_last_release_can_be_imported(former):
+    for folder in ("primitives", "router", "ops"):
+        for path in (former / folder).rglob("[!_]*.py"):
+            parts = path.relative_to(former).with_suffix("").parts
+            assert import_module(".".join(["quorate", *parts]))
+
+
+def test_public_names_are_where_the_last_release_imported_them_from(former):
+    tree = ast.parse((former / "quorate" / "__init__.py").read_text())
+    imports = next(node for node in tree.body if isinstance(node, ast.If)).body
+    assert len(imports) > 100
+    for node in imports:
+        name = node.names[0].name
+        assert getattr(import_module(node.module), name) is getattr(quorate, name)
+
+
+def test_pickles_pass_between_the_last_release_and_today(former):
+    program = (
+        "import pickle, quorate, sys\n"
+        "names = {name: getattr(quorate, name) for name in quorate.__all__}\n"
+        f"assert repr(pickle.load(sys.stdin.buffer)) == repr({OBJECTS})\n"
+        "classes = {name: kind for name, kind in names.items() if isinstance(kind, type)}\n"
+        f"pickle.dump((classes, {OBJECTS}), sys.stdout.buffer)"
+    )
+    data = run(former, "-c", program, given=pickle.dumps(eval(OBJECTS)))
+    assert b"quorate.primitives.work_queue" in data
+    classes, objects = pickle.loads(data)
+    assert classes.items() <= CLASSES.items()
+    assert repr(objects) == repr(eval(OBJECTS))
+
+
+def test_a_former_path_runs_as_a_program(tmp_path):
+    assert run(tmp_path, "-m", "quorate.ops.main", "--version").decode().strip() == quorate.__version__
+
+
+def test_public_classes_report_the_module_that_users_import():
+    assert {kind.__module__ for kind in CLASSES.values()} == {"quorate"}
+    assert quorate.blocking.Map.__module__ == quorate.blocking.Replica.__module__ == "quorate.blocking"
+
+
+def test_the_annotations_of_public_classes_can_still_be_resolved():
+    for kind in CLASSES.values():
+        assert get_type_hints(kind).keys() >= kind.__annotations__.keys()
+        if dataclasses.is_dataclass(kind):
+            assert not any(isinstance(field.type, str) for field in dataclasses.fields(kind)), kind
