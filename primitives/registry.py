@@ -26,6 +26,8 @@ class PrimitiveType(NamedTuple):
     """What ``quorate`` exports of the handle's module besides the handle."""
     command: str = ""
     """The name of its command group, if it is not the type's."""
+    features: str = ""
+    """What the table of types says after the first paragraph of the handle's docstring."""
 
     @property
     def handle(self) -> str:
@@ -50,48 +52,78 @@ class PrimitiveType(NamedTuple):
 
 
 TYPES: Final = (
-    PrimitiveType("map", "Maps: values by key.", ("Added", "CachedMap", "Entry", "KeyGrant", "KeyLock")),
+    PrimitiveType(
+        "map", "Maps: values by key.", ("Added", "CachedMap", "Entry", "KeyGrant", "KeyLock"),
+        features="With times to live, conditional writes and a lock for each key.",
+    ),
     PrimitiveType("counter", "Counters: 64-bit numbers to add to."),
-    PrimitiveType("lock", "Locks: run a command while holding one.", ("Grant", "HeldLocks", "Locks")),
-    PrimitiveType("value", "Values: a single value, with compare-and-set."),
+    PrimitiveType(
+        "lock", "Locks: run a command while holding one.", ("Grant", "HeldLocks", "Locks"),
+        features="With fencing tokens. `client.locks` holds several at once.",
+    ),
+    PrimitiveType(
+        "value", "Values: a single value, with compare-and-set.",
+        features="With compare-and-set.",
+    ),
     PrimitiveType("set", "Sets: distinct elements."),
     PrimitiveType("queue", "Queues: first in, first out; each element goes to one consumer.", ("QueueFull",)),
     PrimitiveType(
         "election", "Elections: run a command on one computer at a time.",
         ("Candidate", "Deposed", "Leadership", "Term"),
+        features="With fencing tokens.",
     ),
     PrimitiveType("list", "Lists: elements by index."),
     PrimitiveType(
         "work_queue", "Work queues: tasks that workers complete, with retries and dead letters.",
         ("Task", "TaskInfo", "Work", "WorkLimits", "WorkStats"),
+        features="With priorities, delays, retries and dead letters.",
     ),
     PrimitiveType(
         "semaphore", "Semaphores: run a command while holding one of several permits.",
         ("Permit", "PermitCounts", "PermitHolder", "TooFewPermits"),
+        features="They are held one or several at a time.",
     ),
     PrimitiveType(
         "read_write_lock", "Read-write locks: many readers or one writer at a time.",
         ("ReadGrant", "ReadLock", "ReadWriteHolder", "WriteGrant", "WriteLock"),
     ),
-    PrimitiveType("counter_map", "Counter maps: a number for each key."),
-    PrimitiveType("multimap", "Multimaps: several values for each key."),
+    PrimitiveType(
+        "counter_map", "Counter maps: a number for each key.",
+        features="It is listed by key, or by number for rankings.",
+    ),
+    PrimitiveType(
+        "multimap", "Multimaps: several values for each key.",
+        features="They stay in the order in which they were put.",
+    ),
     PrimitiveType(
         "group", "Groups of clients: members with metadata, and messages to them.",
         ("Member", "Membership", "MembershipEnded", "Message", "Reply"), command="client-group",
+        features="Members have metadata and get messages. It is not a Raft group.",
     ),
-    PrimitiveType("sorted_map", "Sorted maps: values by key, in order, with ranges.", ("Page",)),
+    PrimitiveType(
+        "sorted_map", "Sorted maps: values by key, in order, with ranges.", ("Page",),
+        features="It can generate keys.",
+    ),
     PrimitiveType("sorted_set", "Sorted sets: distinct elements, in order, with ranges."),
     PrimitiveType("latch", "Latches: wait until others have counted down."),
-    PrimitiveType("barrier", "Barriers: parties that wait for each other.", ("BrokenBarrier", "Round")),
+    PrimitiveType(
+        "barrier", "Barriers: parties that wait for each other.", ("BrokenBarrier", "Round"),
+        features="Parties can work in rounds.",
+    ),
     PrimitiveType("id_generator", "Id generators: numbers that nobody else gets."),
     PrimitiveType(
         "log", "Logs: entries in order, for any number of readers.", ("EntriesMissed", "LogEntry", "LogInfo"),
+        features="With named consumers and retention.",
     ),
     PrimitiveType(
         "machine", "Machines: state machines of your own.",
         ("StateMachine", "StateTable", "command", "query"),
+        features="There is a [guide](docs/python/own-machines.md).",
     ),
-    PrimitiveType("tree", "Trees: values by path.", ("HasChildren", "NoParent")),
+    PrimitiveType(
+        "tree", "Trees: values by path.", ("HasChildren", "NoParent"),
+        features="With watches of whole branches.",
+    ),
     PrimitiveType(
         "kv", "Key spaces: transactions over several keys, earlier revisions and leases, as in etcd.",
         (

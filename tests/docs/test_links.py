@@ -52,7 +52,7 @@ def test_every_link_of_a_page_leads_to_a_heading(page: Path) -> None:
 
 
 def test_a_wrong_link_is_noticed() -> None:
-    text = "[a](gone.md) [b](cli.md#gone) [c](#gone) [d](cli.md#map)"
+    text = "[a](gone.md) [b](cli.md#gone) [c](#gone) [d](cli.md#values)"
     assert broken(ROOT / "docs" / "cli.md", text) == ["gone.md", "cli.md#gone", "#gone"]
 
 

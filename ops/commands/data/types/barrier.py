@@ -1,4 +1,18 @@
-"""``quorate barrier``: parties that wait for each other, and run commands in rounds."""
+"""``quorate barrier``: parties that wait for each other, and run commands in rounds.
+
+`wait` returns when all parties wait, and prints the arrival number, from 0. `run` runs COMMAND when all
+parties have come, and ends when the commands of all have ended. It works like [`lock run`](#lock).
+
+```console
+$ quorate barrier run step --parties 2 -- echo one & quorate barrier run step --parties 2 -- true; wait
+one
+$ quorate barrier show step -w simple
+name\tstep
+parties\t2
+waiting\t0
+broken\tfalse
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,20 @@
-"""``quorate client-group``: groups of clients. ``quorate group`` is about Raft groups."""
+"""``quorate client-group``: groups of clients. ``quorate group`` is about Raft groups.
+
+Groups of clients, for service discovery and messages; see the [client guide](docs/client.md#group).
+[`quorate group`](docs/cli.md#group) is about Raft groups. `join` runs COMMAND as a member and works like
+[`lock run`](#lock). With `--stay`, a member whose computer fails stays listed as lost for that time, unless
+`forget` removes it. The `send` commands wait for the acknowledgement and print the reply.
+
+`--metadata` takes a [value](docs/cli.md#values).
+
+```console
+$ quorate client-group join web web-1 --metadata '{"port": 80}' \\
+>   -- sh -c 'quorate client-group members web -w simple'
+web-1\t{"port": 80}\t...\tfalse
+$ quorate client-group send web web-1 hello; echo "exit code $?"
+exit code 3
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,17 @@
-"""``quorate counter``: a replicated 64-bit number."""
+"""``quorate counter``: a replicated 64-bit number.
+
+A 64-bit number, 0 at first. Each command prints the counter. A sum beyond 64 bits is an error and changes
+nothing.
+
+```console
+$ quorate counter set stock 10
+10
+$ quorate counter add stock -3
+7
+$ quorate counter get stock -w jsonl
+{"name": "stock", "value": 7}
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,21 @@
-"""``quorate counter-map``: a number for each key."""
+"""``quorate counter-map``: a number for each key.
+
+A 64-bit number for each key, 0 at first. `items` lists the highest number first. `discard` subtracts, but
+not below 0.
+
+```console
+$ quorate counter-map add views home
+1
+$ quorate counter-map add views about 5
+5
+$ quorate counter-map items views --limit 1 -w simple
+about\t5
+$ quorate counter-map total views
+6
+$ quorate counter-map discard views home 3
+1
+```
+"""
 
 from __future__ import annotations
 

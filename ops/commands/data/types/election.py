@@ -1,4 +1,23 @@
-"""``quorate election``: run a command while being the leader, and show the leader."""
+"""``quorate election``: run a command while being the leader, and show the leader.
+
+`run` waits to become the leader, runs COMMAND, and resigns when COMMAND ends. It works like
+[`lock run`](#lock); `QUORATE_FENCING_TOKEN` is the term. If another session ends the leadership, the exit
+code is 8. Others see `--data`, by default the host's name. `observe` prints the leader, and each new one as
+it takes over.
+
+```console
+$ quorate election run scheduler --data node-1 -- sh -c 'quorate election leader scheduler -w simple'
+name\tscheduler
+term\t...
+leader\tnode-1
+session\t...
+candidate\t...
+$ quorate election leader scheduler; echo "exit code $?"
+exit code 3
+$ quorate election run scheduler --data node-2 -- sh -c 'quorate election observe scheduler --count 1'
+term ...: node-2
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,21 @@
-"""``quorate etcd``: the key spaces of etcd's clients."""
+"""``quorate etcd``: the key spaces of etcd's clients.
+
+The entries that etcd's clients see, with etcd's revisions. Nodes that serve etcd's API use the name `etcd`.
+Keys and values are text here, and `\\xff` stands for bytes that are none. A LEASE is the id of one in
+hexadecimal, as `etcdctl` prints it.
+
+```console
+$ quorate etcd put documented /registry/a '{"kind": "Pod"}'
+2
+$ quorate etcd put documented /registry/b two
+3
+$ quorate etcd remove documented /registry/ --prefix
+2
+$ quorate etcd get documented /registry/ --prefix --revision 3 -w simple
+/registry/a\t{"kind": "Pod"}\t2
+/registry/b\ttwo\t3
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,13 @@
-"""``quorate id-generator``: numbers that nobody else gets."""
+"""``quorate id-generator``: numbers that nobody else gets.
+
+```console
+$ quorate id-generator take invoices 2 -w simple
+1
+2
+$ quorate id-generator last invoices
+2
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,33 @@
-"""``quorate kv``: key spaces with transactions, earlier revisions and leases."""
+"""``quorate kv``: key spaces with transactions, earlier revisions and leases.
+
+A [key space](docs/client.md#key-space), as in etcd: `put` prints the revision, and `--revision` reads what
+was there then.
+
+`transact` changes several keys at one moment. Each check and each step is one argument, and exit code 4 says
+that a check did not hold. `KEY*` stands for all keys with that prefix.
+
+The arguments after NAME are `CHECK… STEP… [else STEP…]`.
+
+| checks | steps |
+|---|---|
+| `'if KEY exists'`, `'if KEY missing'` | `'put KEY VALUE'` |
+| `'if KEY value = VALUE'`, also with `!=` | `'get KEY'`, whose entry is printed |
+| `'if KEY revision = N'`, also `created`, `changes` and `lease`, and with `!=`, `<` or `>` | `'remove KEY'` |
+
+`grant` prints the number of a new lease. It ends after TTL unless `renew` is called before, and the entries
+that were put with it are removed. Revisions are kept until `compact`, or for the time that `keep` sets.
+TTL and SECONDS are durations.
+
+```console
+$ quorate kv put release mode green > revision
+$ quorate kv transact release 'if mode value = green' 'put mode blue' 'put by ann' else 'get mode'
+$ quorate kv transact release 'if mode value = green' 'put mode red' else 'get mode'; echo "exit code $?"
+mode\tblue
+exit code 4
+$ quorate kv get release mode --revision $(cat revision)
+green
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,14 @@
-"""``quorate latch``: wait until others have counted down."""
+"""``quorate latch``: wait until others have counted down.
+
+`wait` returns when others have counted down to 0. `--count` is the first count, 1 by default.
+
+```console
+$ quorate latch count-down migrated --count 2
+1
+$ quorate latch count-down migrated && quorate latch wait migrated
+0
+```
+"""
 
 from __future__ import annotations
 

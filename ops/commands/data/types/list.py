@@ -1,4 +1,27 @@
-"""``quorate list``: elements by index."""
+"""``quorate list``: elements by index.
+
+Elements by index, from 0; negative indexes count from the end. `pop` removes and prints the element at an
+index, by default the last one. `remove` removes the first element that equals VALUE. Exit code 3: there is
+no such element.
+
+```console
+$ quorate list append steps build test release
+$ quorate list insert steps 1 lint
+$ quorate list get steps -1
+release
+$ quorate list index steps test
+2
+$ quorate list remove steps lint
+$ quorate list pop steps 0
+build
+$ quorate list items steps -w simple
+test
+release
+$ quorate list get steps 7; echo "exit code $?"
+quorate: the list 'steps' has no element 7
+exit code 3
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,65 @@
-"""``quorate lock``: run a command while holding a lock, and show its holder."""
+"""``quorate lock``: run a command while holding a lock, and show its holder.
+
+`run` acquires the lock, runs COMMAND, and releases the lock when COMMAND ends. Locks are granted in the
+order of the requests. `--timeout` limits the wait for the lock; `--no-wait` gives up at once. COMMAND has
+`QUORATE_FENCING_TOKEN`, `QUORATE_NAME` and `QUORATE_SESSION` in its environment.
+
+`--delay` keeps the lock closed for a while if the session is lost, so that a COMMAND on a computer that was
+cut off has time to end.
+
+With `--also`, COMMAND runs while several locks are held. They are acquired in the order of their names, so
+two commands never wait for each other. `QUORATE_NAME` then has all names, and `QUORATE_FENCING_TOKENS` their
+tokens in the same order, with spaces between them. Send each resource the token of its own lock:
+`QUORATE_FENCING_TOKEN` is only the highest, and the next holder of one of the locks may get a lower one.
+
+- **No node was reached for `--session-timeout` (10 s), or the lock is deleted:** the lock is lost: COMMAND
+  gets TERM, and KILL after `--grace` (5 s); the exit code is 8.
+- **A signal arrives during the wait:** the request is withdrawn at once; the exit code is 128 plus the
+  signal's number.
+- **A signal arrives while COMMAND runs:** COMMAND gets it; `quorate` ends when COMMAND does.
+- **COMMAND runs as another user and cannot be signalled (`lock run x -- sudo job`):** `quorate` reports it,
+  and keeps the lock until COMMAND ends.
+- **Ctrl-C at a terminal:** COMMAND gets it; if COMMAND ends, a shell loop around `quorate` ends too.
+- **Ctrl-Z at a terminal:** COMMAND stops and the lock is kept; `fg` continues both.
+- **`quorate` gets KILL:** COMMAND gets TERM, and KILL after `--grace`; then the lock is released.
+- **COMMAND ends but leaves processes running:** they get TERM, and KILL after `--grace`, before the lock is
+  released; daemons, which have their own session, stay.
+
+`quorate` runs as two processes: the one that you started, which passes signals on, and its child, which
+holds the lock and runs COMMAND. If one is killed, the other stops COMMAND.
+
+- **Terminal:** COMMAND keeps it even if standard input is redirected, so `ssh` and `sudo` can ask for
+  passwords.
+- **No terminal:** COMMAND has its own process group, and the whole group gets the signals.
+- **`nohup`:** ignored signals stay ignored.
+- **Container:** as process 1, `quorate` also reaps orphans.
+- **systemd:** set `KillMode=mixed`, or COMMAND gets every TERM twice.
+
+COMMAND can still run without its lock for a moment: after the whole computer or container was paused, if all
+processes of `quorate` are killed at once, or if COMMAND runs as another user and cannot be stopped. So the
+resource that COMMAND writes to should [check the fencing token](docs/locks.md#fencing).
+
+`show` prints the name, the number of the holder's session in the lock's group, and the fencing token.
+`waiting` prints how many calls wait for the lock.
+
+```console
+$ quorate lock run backup -- sh -c 'quorate lock show backup -w simple'
+name\tbackup
+session\t...
+token\t...
+$ quorate lock run backup -- sh -c 'quorate lock run backup --no-wait -- true'; echo "exit code $?"
+quorate: the lock backup was not obtained
+exit code 4
+$ quorate lock run backup --also restore \\
+>   -- sh -c 'quorate lock run restore --no-wait -- true'; echo "exit code $?"
+quorate: the lock restore was not obtained
+exit code 4
+$ quorate lock show backup; echo "exit code $?"
+exit code 3
+$ quorate lock run backup -- sh -c 'exit 42'; echo "exit code $?"
+exit code 42
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,27 @@
-"""``quorate log``: entries in order, for any number of readers."""
+"""``quorate log``: entries in order, for any number of readers.
+
+| command | does |
+|---|---|
+| `append` | appends entries and prints the index of the first |
+| `items` | lists the entries, from the index `--start` on |
+| `consume` | prints entries as they come, from where CONSUMER stopped |
+| `save` | sets the index that a consumer wants next; `--back`: also a lower one |
+| `forget` | removes a consumer; exit code 3: there is none of this name |
+| `info` | prints where the log begins and ends, its size and its limits |
+| `consumers` | lists the consumers with the index that each wants next |
+| `retain` | sets what the log keeps at most; a limit that is left out is removed |
+| `trim` | removes the entries before an index |
+
+```console
+$ quorate log append orders '{"id": 1}' '{"id": 2}' '{"id": 3}'
+0
+$ quorate log consume orders billing --count 2
+0  {"id": 1}
+1  {"id": 2}
+$ quorate log consume orders billing --count 1
+2  {"id": 3}
+```
+"""
 
 from __future__ import annotations
 

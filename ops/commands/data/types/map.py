@@ -1,4 +1,57 @@
-"""``quorate map``: the entries of a map."""
+"""``quorate map``: the entries of a map.
+
+VALUE is [JSON, text, or read from a file](docs/cli.md#values). Keys are text, or with `--key-as` 64-bit
+integers (`int`) or bytes (`hex`).
+
+- `put` prints the new revision; with `--prev` the previous value; with a condition nothing (exit code 0 or
+  4).
+- `get` prints the value; in JSON the entry: `key`, `value`, `revision`, `created` and `expires` (log time in
+  ms, or null).
+- `pop` prints the value of the key that it removes; the exit code is 3 if there is none.
+- `set-ttl` prints nothing; the key expires after TTL from now, a duration or `never`, and keeps its value.
+- `ttl` prints how long it takes until the key expires, or `never`; in JSON the `ttl` in seconds, or null.
+- `increment` prints the sum; a key that does not exist counts as 0.
+- `add-once` prints how many distinct members the key has counted.
+- `wait-for` prints the value, as soon as the key exists; only `--timeout` limits the wait.
+- `items` prints all entries; none if the map does not exist.
+
+`--partitions` and `--pinned` apply when the command creates the map. If the map exists with another number
+of partitions, the command fails.
+
+```console
+$ quorate map put colours sky blue -w json
+{
+  "key": "sky",
+  "revision": ...
+}
+$ quorate map put colours sky '"grey"' --if-value blue
+$ quorate map get colours sky
+grey
+$ quorate map put colours sky 7 --if-absent; echo "exit code $?"
+exit code 4
+$ quorate map put colours grass '{"rgb": [0, 128, 0]}' > revision
+$ quorate map items colours -w simple | sort
+grass\t{"rgb": [0, 128, 0]}
+sky\tgrey
+$ quorate -w jsonl map get colours grass
+{"key": "grass", "value": {"rgb": [0, 128, 0]}, "revision": ..., "created": ..., "expires": null}
+$ quorate map add-once colours painters ann; quorate map add-once colours painters ann
+1
+1
+$ quorate map wait-for colours sky
+grey
+$ quorate map set-ttl colours sky 1h
+$ quorate map ttl colours grass
+never
+$ quorate map pop colours sky
+grey
+$ quorate map remove colours sky; echo "exit code $?"
+exit code 3
+$ quorate map put colours grass 99999999999999999999; echo "exit code $?"
+quorate: 99999999999999999999 is beyond the range of a 64-bit int; to store it as text, add --text
+exit code 2
+```
+"""
 
 from __future__ import annotations
 

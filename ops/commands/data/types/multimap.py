@@ -1,4 +1,20 @@
-"""``quorate multimap``: several values for each key."""
+"""``quorate multimap``: several values for each key.
+
+Several values for each key, each of them once, in the order in which they were put.
+
+```console
+$ quorate multimap put mail ann ann@example.org ann@example.com
+2
+$ quorate multimap put mail ann ann@example.org
+0
+$ quorate multimap get mail ann -w simple
+ann@example.org
+ann@example.com
+$ quorate multimap remove mail ann ann@example.org
+$ quorate multimap remove-all mail ann
+1
+```
+"""
 
 from __future__ import annotations
 

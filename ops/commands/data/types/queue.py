@@ -1,4 +1,30 @@
-"""``quorate queue``: elements in order, each for one consumer."""
+"""``quorate queue``: elements in order, each for one consumer.
+
+First in, first out; each element goes to one consumer.
+
+| command | does | exit code |
+|---|---|---|
+| `offer` | adds elements | 4: the queue has reached its `--capacity` |
+| `poll` | removes and prints the first element | 3: the queue is empty |
+| `take` | like `poll`, but waits for an element | 4: `--timeout` has passed |
+| `peek` | prints the first element | 3: the queue is empty |
+
+`poll` and `take` remove the element at once. It is lost if its consumer fails afterwards.
+
+```console
+$ quorate queue offer jobs sweep '{"mop": 2}' --capacity 2
+$ quorate queue offer jobs dust; echo "exit code $?"
+quorate: the queue 'jobs' has no room for more; offer again when elements were taken
+exit code 4
+$ quorate queue take jobs
+sweep
+$ quorate queue poll jobs
+{"mop": 2}
+$ quorate queue take jobs --timeout 1s; echo "exit code $?"
+quorate: nothing arrived within 1 s
+exit code 4
+```
+"""
 
 from __future__ import annotations
 

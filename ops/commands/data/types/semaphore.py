@@ -1,4 +1,17 @@
-"""``quorate semaphore``: run a command while holding permits, and show or change their number."""
+"""``quorate semaphore``: run a command while holding permits, and show or change their number.
+
+`run` takes a permit, or as many as `--count` says, runs COMMAND, and releases them. It works like
+[`lock run`](#lock). `--permits` is the number of all permits if this command creates the semaphore; `resize`
+changes it later.
+
+```console
+$ quorate semaphore run downloads --permits 4 -- quorate semaphore show downloads -w simple
+name\tdownloads
+permits\t4
+available\t3
+waiting\t0
+```
+"""
 
 from __future__ import annotations
 

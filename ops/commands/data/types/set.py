@@ -1,4 +1,25 @@
-"""``quorate set``: distinct elements."""
+"""``quorate set``: distinct elements.
+
+Elements have the same types as keys of a map. `add` prints how many elements are new, `remove` how many
+there were. `contains` prints nothing; the exit code is 0 or 3.
+
+```console
+$ quorate set add tags red green blue
+3
+$ quorate set add tags red grey
+1
+$ quorate set contains tags red && echo "it is there"
+it is there
+$ quorate set remove tags blue
+1
+$ quorate set items tags -w simple | sort
+green
+grey
+red
+$ quorate set size tags
+3
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,29 @@
-"""``quorate sorted-map``: the entries of a map, in the order of their keys."""
+"""``quorate sorted-map``: the entries of a map, in the order of their keys.
+
+The commands that a [map](#map) also has work as they do there.
+
+`append` makes a new key from PREFIX and a number that only grows, and prints it. `items` lists entries in
+the order of their keys, from `--start` to before `--end`. `remove-range` removes such entries one by one,
+and prints how many it removed. The pops remove an entry and print key and value. Both have exit code 3 if
+there is nothing to remove. A sorted map has one partition unless `--partitions` says otherwise when it is
+created.
+
+```console
+$ quorate sorted-map put arrivals 2026-03-01 bob > revision
+$ quorate sorted-map put arrivals 2026-02-27 eve > revision
+$ quorate sorted-map append arrivals new- ann
+new-0000000000000001
+$ quorate sorted-map items arrivals --end new -w simple
+2026-02-27\teve
+2026-03-01\tbob
+$ quorate sorted-map items arrivals --start 2026-03 --limit 1 -w jsonl
+{"key": "2026-03-01", "value": "bob"}
+$ quorate sorted-map pop-first arrivals
+2026-02-27\teve
+$ quorate sorted-map remove-range arrivals --prefix 2026-03
+1
+```
+"""
 
 from __future__ import annotations
 

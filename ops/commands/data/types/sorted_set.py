@@ -1,4 +1,18 @@
-"""``quorate sorted-set``: distinct elements in order."""
+"""``quorate sorted-set``: distinct elements in order.
+
+`add`, `remove` and `contains` work as for a [set](#set), `count` and `remove-range` as for a
+[sorted map](#sorted-map).
+
+```console
+$ quorate sorted-set add ports 7402 7400 7401
+3
+$ quorate sorted-set items ports --reverse --limit 2 -w simple
+7402
+7401
+$ quorate sorted-set pop-last ports
+7402
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,22 @@
-"""``quorate tree``: nodes by path."""
+"""``quorate tree``: nodes by path.
+
+`set` needs a node that exists, and `put` creates it if need be. `children` lists the names right below a
+node, `items` a node and everything below it, with values.
+
+```console
+$ quorate tree create site /db/port 5432 --recursive
+/db/port
+$ quorate tree create site /db/port 1; echo "exit code $?"
+exit code 4
+$ quorate tree items site -w simple
+/db\tnull
+/db/port\t5432
+$ quorate tree remove site /db; echo "exit code $?"
+quorate: '/db' has children: remove them first, or use --recursive
+exit code 1
+$ quorate tree remove site /db --recursive
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,19 @@
-"""``quorate value``: a single value."""
+"""``quorate value``: a single value.
+
+A single value, set or unset. For OLD and `--if-value`, `null` also means unset; for `--if-revision`, 0 does.
+
+```console
+$ quorate value get primary; echo "exit code $?"
+exit code 3
+$ quorate value cas primary null node-1
+$ quorate value cas primary null node-2; echo "exit code $?"
+exit code 4
+$ quorate value get primary
+node-1
+$ quorate value set primary node-3 --if-value node-1
+$ quorate value unset primary
+```
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,47 @@
-"""``quorate work-queue``: tasks that workers complete."""
+"""``quorate work-queue``: tasks that workers complete.
+
+- `submit` adds tasks and prints the id of the first; `--ttl` removes those that still wait after that time;
+  `--attempts` limits how often a task is tried.
+- `run` takes one task and runs COMMAND with it. Exit code: that of COMMAND; 4: there was no task within
+  `--timeout`; 8: the task was lost.
+- `stats` prints the numbers of tasks by state, and of waiting workers.
+- `items` lists the tasks with the columns `id`, `state`, `priority`, `attempts` and `value`; `--dead`: only
+  those that are not tried any more, with the column `reason`.
+- `retry` has a dead letter or a delayed task tried at once. Exit code 3: there is no such task, or it is
+  neither.
+- `remove` removes a task in any state. Exit code 3: there is no such task.
+- `set-limits` replaces the [limits for all workers together](docs/client.md#work-queue), which `limits`
+  prints; `--running 0` pauses the queue. `--per` and `--burst` go with `--rate`.
+- `clear` removes all tasks; `--waiting-only`: only ready and delayed ones, and prints their number.
+
+`run` works like [`lock run`](#lock). COMMAND has the task in `QUORATE_TASK`, as text or JSON, and its number
+and attempt in `QUORATE_TASK_ID` and `QUORATE_ATTEMPT`. If COMMAND exits with code 0, the task is completed;
+otherwise it is tried again after `--retry-in` (1 s). A COMMAND that is stopped by a signal to `quorate` has
+not failed: its task returns to the queue at once, and the attempt does not count. A worker runs it in a
+loop. Workers with many short tasks are better written in Python: see the
+[client guide](docs/client.md#work-queue).
+
+The `reason` of a dead letter is that its attempts failed, or that too many workers were lost while they had
+it.
+
+```console
+$ quorate work-queue submit greetings ann bob --attempts 3
+1
+$ quorate work-queue run greetings -- sh -c 'echo "hello $QUORATE_TASK"'
+hello ann
+$ quorate work-queue run greetings --retry-in 10ms -- false; echo "exit code $?"
+exit code 1
+$ quorate work-queue run greetings -- sh -c 'echo "$QUORATE_TASK, attempt $QUORATE_ATTEMPT"'
+bob, attempt 2
+$ quorate work-queue set-limits greetings --running 0
+$ quorate work-queue submit greetings cem dan --ttl 1h
+3
+$ quorate -w jsonl work-queue limits greetings
+{"name": "greetings", "rate": null, "per": 1.0, "burst": null, "running": 0}
+$ quorate work-queue clear greetings --waiting-only
+2
+```
+"""
 
 from __future__ import annotations
 
