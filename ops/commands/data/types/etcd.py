@@ -4,6 +4,8 @@ The entries that etcd's clients see, with etcd's revisions. Nodes that serve etc
 Keys and values are text here, and `\\xff` stands for bytes that are none. A LEASE is the id of one in
 hexadecimal, as `etcdctl` prints it.
 
+`--lease` takes the same id. The TTL of `grant` is in seconds.
+
 ```console
 $ quorate etcd put documented /registry/a '{"kind": "Pod"}'
 2

@@ -7,10 +7,11 @@ creates the machine. Exit code 3: `ask` found no such machine.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import ValueArgument
 from quorate.ops.cli.output import Answer
+from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show
 from quorate.ops.commands.data.following import declare_watch
 from quorate.ops.commands.data.typed import Commands, Option
@@ -23,9 +24,11 @@ _KIND: Final = Option(
 commands: Final = Commands(Machine, opening=(_KIND,))
 app: Final = commands.app
 
+MethodArgument = Annotated[ValueArgument, Parameter(metavar="ARGUMENT")]
+
 
 @commands.create
-async def call(machine: Machine, command: str, /, *arguments: ValueArgument) -> Answer:
+async def call(machine: Machine, command: str, /, *arguments: MethodArgument) -> Answer:
     """Run one of its commands, and print the result.
 
     Parameters
@@ -40,7 +43,7 @@ async def call(machine: Machine, command: str, /, *arguments: ValueArgument) -> 
 
 
 @commands.query
-async def ask(machine: Machine, query: str, /, *arguments: ValueArgument) -> Answer | None:
+async def ask(machine: Machine, query: str, /, *arguments: MethodArgument) -> Answer | None:
     """Print the result of one of its queries.
 
     Exit code 3: the machine does not exist.
