@@ -60,10 +60,28 @@ class Trace(Protocol):
         """The call's request leaves for the node at ``address``. Returns the trace context for the node."""
 
 
+class ReplicaRead:
+    """The state of a query that any replica may answer."""
+
+    __slots__ = ("begun_ms", "bound", "min_revision", "position")
+
+    def __init__(self) -> None:
+        self.position: Position | None = None
+        """For a causal query: the position that the answer must include."""
+        self.bound = 0
+        """For a causal query: the minimum revision. For a stale query: the maximum age in ms."""
+        self.min_revision = 0
+        """The minimum revision for the answer to the last request."""
+        self.begun_ms = 0
+        """When the query began to wait for a replica."""
+
+
 class Call:
     """One call. The session core owns it until it is finished; then ``answer`` or ``error`` is set.
 
     A query or a resolution of a name that does not exist finishes with neither.
+
+    Fields that commands use stand in the call itself, because each part would cost every write an allocation.
     """
 
     __slots__ = (
@@ -71,9 +89,7 @@ class Call:
         "answered",
         "args",
         "batch_size",
-        "begun_ms",
         "body",
-        "bound",
         "carry_on",
         "create",
         "deferred",
@@ -88,16 +104,15 @@ class Call:
         "key",
         "kind",
         "link",
-        "min_revision",
         "name",
         "op",
         "order",
         "partition",
-        "position",
         "primitive",
         "queue",
         "read",
         "ref",
+        "replica_read",
         "request",
         "resolutions",
         "sends",
@@ -151,14 +166,8 @@ class Call:
         # For queries that any replica may answer.
         self.read: int = Read.LINEARIZABLE
         """The consistency level. Any replica may answer the levels below linearizable."""
-        self.position: Position | None = None
-        """For a causal query: the position that the answer must include."""
-        self.bound = 0
-        """For a causal query: the minimum revision. For a stale query: the maximum age in ms."""
-        self.min_revision = 0
-        """The minimum revision for the answer to the last request."""
-        self.begun_ms = 0
-        """When the query began to wait for a replica."""
+        self.replica_read: ReplicaRead | None = None
+        """Only a query that began at one of those levels has it."""
 
         # For commands: the number, the record that carries it, and the withdrawal.
         self.incarnation = 0

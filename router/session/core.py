@@ -24,7 +24,7 @@ from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U32, Answer, Read
-from quorate.router.session.calls import Call, CallKind, SessionContext, error_of
+from quorate.router.session.calls import Call, CallKind, ReplicaRead, SessionContext, error_of
 from quorate.router.session.catalog import CatalogRequests
 from quorate.router.session.cluster import ClusterUpdates
 from quorate.router.session.connections import FAR_MS, Connections
@@ -143,11 +143,12 @@ class SessionCore:
         call = self._dispatcher.make(CallKind.QUERY, ref, op, args, body, key, partition)
         call.token = token
         if level != Read.LINEARIZABLE:
-            call.read = level
+            wanted = ReplicaRead()
+            call.read, call.replica_read = level, wanted
             if isinstance(read, Causal):
-                call.position = read.position
+                wanted.position = read.position
             elif isinstance(read, Stale):
-                call.bound = int(read.max_age * 1000)
+                wanted.bound = int(read.max_age * 1000)
         return self._dispatcher.start(now_ms, call)
 
     def resolve(self, now_ms: int, ref: Reference, *, create: bool = False, token: Any = None) -> Call:

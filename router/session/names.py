@@ -274,13 +274,14 @@ class NameResolver:
 
     def _set_min_revision(self, call: Call, cluster_id: bytes, partitions: int) -> list[Call]:
         """Sets the minimum revision of a causal query from its position."""
-        if call.position is not None:
+        wanted = call.replica_read
+        if wanted is not None and wanted.position is not None:
             try:
-                call.position.check(cluster_id, call.primitive, partitions)
+                wanted.position.check(cluster_id, call.primitive, partitions)
             except BadPosition as error:
                 self._context.finish(call, None, error)
                 return []
-            call.bound = call.position.revision(call.partition)
+            wanted.bound = wanted.position.revision(call.partition)
         return [call]
 
 

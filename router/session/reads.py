@@ -12,10 +12,10 @@ from typing import Final
 
 from xxhash import xxh3_64_intdigest
 
-from quorate.primitives.errors import Code
+from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import U32, Answer, Read
-from quorate.router.session.calls import Call, CallQueue, QueryEncoder, SessionContext, error_of
+from quorate.router.session.calls import Call, CallQueue, QueryEncoder, ReplicaRead, SessionContext, error_of
 from quorate.router.session.connections import Connections, Outgoing
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.routes import NodeLink
@@ -49,8 +49,9 @@ class GroupReads:
         seen = self.session.seen
         while (call := self.waiting.pop()) is not None:
             call.sends += 1
-            call.min_revision = max(seen, call.bound) if call.read == Read.CAUSAL else seen
-            bound = call.bound if call.read == Read.STALE else call.min_revision
+            wanted = _replica_read(call)
+            wanted.min_revision = max(seen, wanted.bound) if call.read == Read.CAUSAL else seen
+            bound = wanted.bound if call.read == Read.STALE else wanted.min_revision
             self.asked[call] = now_ms
             record = self._encoder.encode(call, self._context.epoch(call.slot), bound)
             if not outgoing.add(self.group, call, record):
@@ -84,7 +85,7 @@ class ReplicaReads:
         if reads is None:
             reads = self._groups[session.group] = GroupReads(session, self._context)
         call.group = session.group
-        call.begun_ms = now_ms
+        _replica_read(call).begun_ms = now_ms
         reads.waiting.push(call)
 
     def cancel(self, call: Call) -> None:
@@ -136,7 +137,7 @@ class ReplicaReads:
         first = reads.waiting.first()
         if first is None or not self._connections.routes.nodes:
             return True
-        until_ms = first.begun_ms + DIAL_MS
+        until_ms = _replica_read(first).begun_ms + DIAL_MS
         self._connections.wake_by(until_ms)
         return now_ms < until_ms and not self._is_avoided_everywhere(now_ms, group)
 
@@ -166,7 +167,7 @@ class ReplicaReads:
             elif code == Code.WRONG_SLOT:
                 self._connections.ask_map(now_ms, link)
         elif code <= Code.CONDITION:
-            if answer.revision >= call.min_revision:
+            if answer.revision >= _replica_read(call).min_revision:
                 self._context.finish(call, answer)
                 return []
         elif code != Code.UNKNOWN_PRIMITIVE and not (code == Code.OVERLOADED and not answer.revision):
@@ -211,6 +212,12 @@ class ReplicaReads:
                     self.cancel(call)
                     given_up.append(call)
         return _linearizable(given_up)
+
+
+def _replica_read(call: Call) -> ReplicaRead:
+    if call.replica_read is None:
+        raise InvariantViolation("a linearizable query among the follower reads")
+    return call.replica_read
 
 
 def _linearizable(calls: list[Call]) -> list[Call]:
