@@ -35,6 +35,7 @@ from quorate.primitives.errors import Overloaded, ProtocolError, QuorateError, U
 from quorate.primitives.wire.together import full_name
 from quorate.router.addresses import VARIABLE as URL_VARIABLE
 from quorate.router.addresses import parse_url
+from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client, attach
 from quorate.router.client.outages import Outage
 from quorate.router.links.dialing import REFUSED
@@ -257,21 +258,18 @@ async def administer(client: Client, operation: str, *arguments: Any) -> Any:
     limit = trio.current_effective_deadline()
     if limit == math.inf:
         limit = trio.current_time() + TIMEOUT_S
-    while True:
-        try:
-            return await client.admin(operation, *arguments)
-        except (Unavailable, Overloaded) as error:
-            if trio.current_time() + 2 * _RETRY_S >= limit:
-                raise Failure(f"{error}; {SEE_STATUS}", UNAVAILABLE) from None
-        except ProtocolError as error:
-            text = str(error)
-            if text.startswith((NO_OPERATION, OTHER_ARGUMENTS, OTHER_LEVELS)):
-                text = (
-                    f"a node runs an older release ({text}): upgrade every node first; `quorate status` "
-                    "names those that need it"
-                )
-            raise Failure(text, NOT_FOUND if text.startswith(NO_GROUP) else FAILED) from None
-        await trio.sleep(_RETRY_S)
+    try:
+        return await retry_refused(lambda: client.admin(operation, *arguments), _RETRY_S, limit)
+    except (Unavailable, Overloaded) as error:
+        raise Failure(f"{error}; {SEE_STATUS}", UNAVAILABLE) from None
+    except ProtocolError as error:
+        text = str(error)
+        if text.startswith((NO_OPERATION, OTHER_ARGUMENTS, OTHER_LEVELS)):
+            text = (
+                f"a node runs an older release ({text}): upgrade every node first; `quorate status` "
+                "names those that need it"
+            )
+        raise Failure(text, NOT_FOUND if text.startswith(NO_GROUP) else FAILED) from None
 
 
 async def after_elections(answer: T, is_final: Callable[[T], bool], ask: Callable[[], Awaitable[T]]) -> T:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, Final, TypeVar
 
 import anyio
 
@@ -19,12 +20,26 @@ from quorate.router.interrupts import uninterrupted
 from quorate.router.session.calls import Call
 from quorate.router.slots import slot_of_name, slot_of_partition
 
+T = TypeVar("T")
+
 _EVERYWHERE: Final = {"groups": "group", "session": "session", "session-end": "session-end"}
 """Operations that go to every group, with the name of the request to a group's leader."""
 ASKED_AT_ONCE: Final = 50
 """How many groups are asked at the same time."""
 PAUSE_S: Final = 0.1
 """The wait before a node that is busy with requests is asked again."""
+
+
+async def retry_refused(ask: Callable[[], Awaitable[T]], pause_s: float, deadline: float = math.inf) -> T:
+    """Repeats a request while the cluster refuses it without an effect, as a group does between two leaders.
+    Raises the last refusal shortly before ``deadline``, so that the caller can still report the reason."""
+    while True:
+        try:
+            return await ask()
+        except (Unavailable, Overloaded):
+            if anyio.current_time() + 2 * pause_s >= deadline:
+                raise
+        await anyio.sleep(pause_s)
 
 
 @uninterrupted

@@ -8,6 +8,7 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.errors import Overloaded, Unavailable
+from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client
 
 LOOK_S: Final = 0.05
@@ -41,9 +42,7 @@ async def move_leadership(client: Client, ask: Callable[..., Awaitable[Any]], gr
 
 async def _until_led(client: Client, group: int, node: int) -> None:
     while True:
-        try:
-            if (await client.admin("group", group))["leader"] == node:
-                return
-        except (Unavailable, Overloaded):
-            pass  # Between the two leaders there may be none.
+        described = await retry_refused(lambda: client.admin("group", group), LOOK_S)
+        if described["leader"] == node:
+            return
         await trio.sleep(LOOK_S)

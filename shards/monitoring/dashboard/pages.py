@@ -13,7 +13,8 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 from starlette.routing import Route
 
-from quorate.primitives.errors import OutcomeUnknown, Overloaded, QuorateError, Unavailable
+from quorate.primitives.errors import OutcomeUnknown, QuorateError
+from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client
 from quorate.shards.access.audit import Caller
 from quorate.shards.monitoring.dashboard.console import Console
@@ -137,20 +138,26 @@ class _Stream(StreamingResponse):
             await super().stream_response(send)
 
 
+async def _ask_once(ask: Ask, arguments: dict[str, Any]) -> Any:
+    """Raises only the first error of a question that asks several groups at once."""
+    try:
+        return await ask(arguments)
+    except* (WrongQuestion, QuorateError) as errors:
+        error: Exception = errors
+    while isinstance(error, ExceptionGroup):
+        error = error.exceptions[0]
+    raise error
+
+
 async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
     """Asks again while the cluster refuses without an effect, as a group does between two leaders."""
     with trio.move_on_after(QUESTION_S) as limit:
-        while True:
-            try:
-                return _json(await ask(arguments))
-            except* (WrongQuestion, QuorateError) as errors:  # Some questions ask several groups at once.
-                error = errors.exceptions[0]
-            if isinstance(error, WrongQuestion):
-                return _json({"error": str(error)}, 400)
-            may_pass = isinstance(error, (Unavailable, Overloaded))
-            if not may_pass or trio.current_time() + 2 * _RETRY_S >= limit.deadline:
-                return _json({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)
-            await trio.sleep(_RETRY_S)
+        try:
+            return _json(await retry_refused(lambda: _ask_once(ask, arguments), _RETRY_S, limit.deadline))
+        except WrongQuestion as error:
+            return _json({"error": str(error)}, 400)
+        except QuorateError as error:
+            return _json({"error": str(error)}, 504 if isinstance(error, OutcomeUnknown) else 503)
     return _json({"error": f"the cluster did not answer within {QUESTION_S:g} s"}, 504)
 
 
