@@ -1,5 +1,6 @@
 """The engine runs all replicas of a node, in rounds. Start reading in ``engine.py``.
 
+- ``background.py``, ``serving.py``: create the background jobs, and the parts that serve clients
 - ``dispatch.py``, ``routing.py``: take clients' requests to their groups, here or on other nodes
 - ``peer_sections.py``, ``peer_changes.py``: what other nodes send, and when they come and go
 - ``known_partitions.py``: what the node knows when it checks requests

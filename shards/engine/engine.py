@@ -20,18 +20,8 @@ from quorate.primitives.wire.records import decode_answer
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo, ShardMap
 from quorate.shards.access.audit import Audit, Caller, NoAudit
-from quorate.shards.access.clients import Clients
-from quorate.shards.access.control import AccessControl
-from quorate.shards.admin.admin import Administration
-from quorate.shards.admin.audited_requests import AuditedRequests
-from quorate.shards.admin.cluster_admin import ClusterAdministration
-from quorate.shards.admin.group_admin import GroupAdministration
-from quorate.shards.admin.observing import Observation
-from quorate.shards.admin.status import Status
-from quorate.shards.admin.under_way import UnderWay
-from quorate.shards.balancing.balancer import Balancer
+from quorate.shards.engine.background import Jobs
 from quorate.shards.engine.caches import Caches
-from quorate.shards.engine.dispatch import Dispatch
 from quorate.shards.engine.elections import Elections
 from quorate.shards.engine.flushes import Flushes
 from quorate.shards.engine.greetings import Greetings
@@ -43,23 +33,16 @@ from quorate.shards.engine.registration import Registration
 from quorate.shards.engine.replicas import Replicas
 from quorate.shards.engine.resting import Resting
 from quorate.shards.engine.routing import Routing
+from quorate.shards.engine.serving import Serving
 from quorate.shards.engine.ticks import SLEPT_TICKS_MAX, Ticks
 from quorate.shards.group.group_driver import GroupDriver, SyncWait
 from quorate.shards.group.groups import Groups
 from quorate.shards.group.timers import TimerTurns
-from quorate.shards.jobs.deletions import Deletions
 from quorate.shards.jobs.hash_turns import HashTurns
 from quorate.shards.jobs.leader_balancer import LeaderBalancer
-from quorate.shards.jobs.level_checks import LevelChecks
-from quorate.shards.jobs.lookups import PartitionLookups
-from quorate.shards.jobs.machine_digests import Comparisons
-from quorate.shards.jobs.member_changes import MemberChanges
-from quorate.shards.jobs.moves import Moves
 from quorate.shards.jobs.replica_comparisons import ReplicaComparisons
-from quorate.shards.jobs.state_hashes import StateHashes
 from quorate.shards.messages.forwarding import Forwarding
 from quorate.shards.messages.outbox import Outbox
-from quorate.shards.messages.wire import SectionKind
 from quorate.shards.ports.effects import Effects
 from quorate.shards.ports.requests import NodePart, Origin
 from quorate.shards.ports.settings import EngineSettings
@@ -73,7 +56,6 @@ from quorate.shards.system.placement import Founding, Placement
 from quorate.shards.system.state import ClusterState
 from quorate.shards.telemetry.counts import Counts
 from quorate.shards.telemetry.journal import Journal
-from quorate.shards.watches.node_watches import NodeWatches
 
 TICKS_A_ROUND_MAX: Final = SLEPT_TICKS_MAX + 1
 """After a pause of the process, missed ticks are dropped: messages that waited come first."""
@@ -120,12 +102,11 @@ class Engine:
         self.known: Final = KnownCluster()
         """What this node knows of the cluster's state."""
         self.placement: Final = Placement(node, self.known)
-        self._clients: Final = Clients(process.client)
         self.writer: Final = StoreWriter(store)
         partitions: Final = KnownPartitions(node, self.known, self.groups, self.disk)
         self.routing: Final = Routing(node, self.known, self.here, self.forwarding, self.out, partitions)
         here, groups, known, out, send = self.here, self.groups, self.known, self.out, self.routing.send
-        up, levels = self.forwarding.up, self.forwarding.levels
+        up = self.forwarding.up
 
         # One replica after the other.
         self._timer_turns: Final = TimerTurns()
@@ -155,65 +136,21 @@ class Engine:
 
         # What leaders do in the background.
         self._registration: Final = Registration(node, known, groups, settings, random, send)
-        self._lookups: Final = PartitionLookups(known, here, out, send)
-        self._deletions: Final = Deletions(known, here, out, send)
-        self._digests: Final = Comparisons(node, known, here.touch, out, send)
-        self._level_checks: Final = LevelChecks(here, send)
-        self._members: Final = MemberChanges(known, here, up, send)
-        self.moves: Final = Moves(known, here, out, settings, send)
-        self.leaderships: Final = LeaderBalancer(
-            node, known, here, up, self.snapshots.sends_to, settings, self.disk
-        )
-        self._balancer: Final = Balancer(
-            node, known, groups, up, out.peer, out.note, settings, send, self._members.unfinished
-        )
-        self._hash_turns: Final = HashTurns(settings.compare_bytes_a_second)
-        self.replica_comparisons: Final = ReplicaComparisons(
-            node, known, groups, boot_id, up, levels, out.alarm, settings, self.disk, send
-        )
-        self._state_hashes: Final = StateHashes(
-            node, known, groups, boot_id, up, out.peer, settings, send, self.replica_comparisons,
+        self._jobs: Final = Jobs(
+            node, boot_id, settings, known, here, self.forwarding, out, send, self.disk, self.snapshots,
             self._answer_status,
         )
+        self.moves: Final = self._jobs.moves
+        self._hash_turns: Final = HashTurns(settings.compare_bytes_a_second)
 
         # Clients and operators.
-        self.watches: Final = NodeWatches(
-            here, out, settings, self._clients.name_of, self._clients.caller, partitions.over, send
+        self._serving: Final = Serving(
+            node, boot_id, settings, known, here, self.forwarding, out, self.routing, partitions,
+            self.snapshots, self._jobs, self.counts, self.journal, self.quota_use, process, audit,
+            self._figures, self._is_ready,
         )
-        status: Final = Status(
-            node, known, groups, up, levels, self._clients.callers, self._figures, self.snapshots.describe,
-            self.replica_comparisons.differing, self._is_ready,
-        )
-        self._access: Final = AccessControl(
-            node, known, groups, up, out, self.forwarding.withdraw, self.routing.route, send, audit, self._ask
-        )
-        self._audited: Final = AuditedRequests(known, audit)
-        under_way: Final = UnderWay(node, boot_id, out.client, out.peer, out.alarm, self._audited.answered)
-        self._admin: Final = Administration(
-            node, known, here, up, self.routing.next_node, send,
-            self._access.administration, self._audited.begin, under_way,
-            GroupAdministration(
-                node, here.touch, out, self.snapshots.backups.ask, under_way.wait, under_way.reply
-            ),
-            ClusterAdministration(
-                node, known, up, levels, self._balancer.observations,
-                self._balancer.is_busy, self.quota_use,
-            ),
-            Observation(
-                known, groups, boot_id, self._clients, process, status.describe,
-                self.journal.describe, self.counts.busiest.lately,
-            ),
-        )
-        self._dispatch: Final = Dispatch(
-            node, known, here, self.forwarding, out, self._clients.sessions, partitions,
-            self.routing, self._access, audit, self._admin.frame, self.watches.frame, status.describe,
-            self._state_hashes.ask,
-            {
-                SectionKind.ADMIN: self._admin.section, SectionKind.ADMIN_REPLY: self._admin.replied,
-                SectionKind.REPORT_ASK: self._balancer.asked, SectionKind.REPORT: self._balancer.reported,
-                SectionKind.HASH: self._state_hashes.on_section,
-            },
-        )
+        self.watches: Final = self._serving.watches
+        self._dispatch: Final = self._serving.dispatch
         self._sections: Final = PeerSections(
             here, self.disk, self._presence.lives, self.snapshots.on_part, self.snapshots.on_reply,
             self._dispatch.section,
@@ -223,19 +160,14 @@ class Engine:
         """What takes the answer to each record of :meth:`propose`."""
         self._proposed = 0
         self._answered: Final[dict[int, Callable[[Origin, bytes], None]]] = {
-            NodePart.LOOKUPS: self._lookups.answered, NodePart.OPENINGS: self._lookups.answered,
-            NodePart.ADMIN: self._admin.answered, NodePart.DELETIONS: self._deletions.answered,
-            NodePart.STATE_HASHES: self._state_hashes.answered,
-            NodePart.REPLICAS: self.replica_comparisons.answered,
-            NodePart.WATCHES: self.watches.answered, NodePart.MOVES: self.moves.answered,
-            NodePart.PROPOSALS: self._on_proposed, NodePart.COMPARISONS: self._digests.answered,
-            NodePart.ACCESS: self._access.answered, NodePart.LEVELS: self._level_checks.answered,
+            **self._jobs.answer_handlers(), **self._serving.answer_handlers(),
+            NodePart.PROPOSALS: self._on_proposed,
         }
         """What takes the answers to the requests of each part of this node."""
         self._handlers: Final[dict[str, Callable[..., None]]] = {
             "sections": self._on_sections, "frame": self._dispatch.frame, "synced": self._on_synced,
             "propose": self._on_propose, "up": self._on_up, "down": self._peers.down,
-            "opened": self._on_opened, "closed": self._on_closed,
+            "opened": self._serving.opened, "closed": self._serving.closed,
         }
 
     # --- Replicas -----------------------------------------------------------------------------------
@@ -277,6 +209,16 @@ class Engine:
         return self.known.state
 
     @property
+    def leaderships(self) -> LeaderBalancer:
+        """The job that hands leaderships to other nodes."""
+        return self._jobs.leaderships
+
+    @property
+    def replica_comparisons(self) -> ReplicaComparisons:
+        """The job that compares the replicas of the groups that this node leads."""
+        return self._jobs.replica_comparisons
+
+    @property
     def ready(self) -> bool:
         """Whether the map is known, and the leader of group 0 and of each group with a voter here, and
         whether the cluster knows this node's address and machines."""
@@ -306,7 +248,7 @@ class Engine:
     def _opened(self, driver: GroupDriver, stored: StoredReplica) -> None:
         self.here.active[driver.group] = self.here.awake[driver.group] = driver
         self.moves.changed(driver)
-        self._members.changed(driver)
+        self._jobs.members.changed(driver)
         self.snapshots.opened(stored)
 
     def _closed(self, driver: GroupDriver) -> None:
@@ -320,7 +262,7 @@ class Engine:
         self._timer_turns.closed(group)
         self._flushes.closed(group)
         self.snapshots.closed(group)
-        self._members.closed(group)
+        self._jobs.members.closed(group)
 
     # --- Inbox: cheap, at any time on the engine's thread -------------------------------------------
 
@@ -408,7 +350,7 @@ class Engine:
                 self.moves.round(now_ms)
         hashed = self._hash_turns.advance(now_ms)
         if hashed is not None:
-            self._state_hashes.send(*hashed)
+            self._jobs.state_hashes.send(*hashed)
         self._take_internal_answers()
         self._dispatch.answer_status_requests()
         effects = self.out.take()
@@ -449,20 +391,11 @@ class Engine:
         for driver in self.watches.drivers():
             active[driver.group] = driver
         self._caches.tick()
-        self._lookups.tick()
-        self._deletions.tick(now_ms)
-        self._digests.tick()
-        self._level_checks.tick()
-        self.moves.tick()
-        self._state_hashes.tick(now_ms)
-        self.replica_comparisons.tick(now_ms)
-        self._admin.tick(now_ms)
-        self._access.tick()
+        self._jobs.tick(now_ms)
+        self._serving.tick(now_ms)
         self.snapshots.tick(now_ms)
         self._replicas.tick(now_ms)
-        self._members.tick(now_ms)
-        self.leaderships.tick(now_ms)
-        self._balancer.tick(now_ms)
+        self._jobs.tick_placement(now_ms)
         if self.watches.streams:
             self.watches.tick()
         self._registration.tick(ticks)
@@ -508,17 +441,17 @@ class Engine:
         for driver in active.values():
             if driver.applying.may_apply:
                 if driver.apply(now_ms, self.out, budget):
-                    self._members.changed(driver)
+                    self._jobs.members.changed(driver)
                 self._flushes.changed(now_ms, driver.group)
             driver.serve(now_ms, self.out)
             if driver.intake.openings.lookups:
-                self._lookups.take(driver)
+                self._jobs.lookups.take(driver)
             if driver.applying.has_deletions:
-                self._deletions.take(now_ms, driver)
+                self._jobs.deletions.take(now_ms, driver)
             if driver.applying.has_comparisons:
-                self._digests.take(driver)
+                self._jobs.digests.take(driver)
             if driver.applying.asks_level:
-                self._level_checks.take(driver)
+                self._jobs.level_checks.take(driver)
             if driver.applying.has_moved:
                 self.moves.changed(driver)
             if driver.has_more(now_ms):
@@ -541,10 +474,10 @@ class Engine:
             if self._on_state is not None:
                 self._on_state(self.cluster)
             self.journal.state_changed(now_ms, self.cluster)
-        self._access.refresh()
+        self._serving.access.refresh()
         self._replicas.state_changed(now_ms)
         self._elections.nodes_changed()
-        self._members.state_changed(self.placement.changed)
+        self._jobs.members.state_changed(self.placement.changed)
         self.moves.state_changed()
 
     def _pass_turn_on(self) -> None:
@@ -609,7 +542,7 @@ class Engine:
     def _on_up(self, now_ms: int, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         self._peers.up(now_ms, node, boot_id, levels)
         self.snapshots.peer_up(now_ms, node, boot_id)
-        self._state_hashes.peer_up(node)
+        self._jobs.state_hashes.peer_up(node)
 
     def _on_synced(self, now_ms: int, round_number: int) -> None:
         self.writer.synced(round_number)
@@ -626,21 +559,6 @@ class Engine:
         if answered is not None:
             decoded = decode_answer(answer)
             answered(decoded.code, decoded.result)
-
-    def _on_opened(self, now_ms: int, connection: int, caller: Caller) -> None:
-        self._clients.callers[connection] = caller
-        self._access.opened(connection, caller)
-
-    def _on_closed(self, now_ms: int, connection: int) -> None:
-        self._clients.closed(connection)
-        self._access.closed(connection)
-        self._audited.closed(connection)
-        self.forwarding.closed(connection)
-        self.watches.closed(connection)
-
-    def _ask(self, operation: str, arguments: list[Any], answered: Callable[[int, bytes], object]) -> None:
-        """Sends an administrator's request of this node itself to a group's leader."""
-        self._admin.ask(operation, arguments, answered)
 
     def _answer_status(
         self, connection: int, request: int, hashes: list[dict[str, Any]], missing: list[list[int]]

@@ -38,7 +38,7 @@ def test_many_deletions_are_carried_out_some_at_a_time() -> None:
         [(at, GROUP, stage.names(CatalogOp.DELETE, name, 0)) for at, name in enumerate(names)]
     )
     stage.frame(FrameKind.OPS, request[HEADER_BYTES:])
-    most, deletions = 0, stage.node.engine._deletions
+    most, deletions = 0, stage.node.engine._jobs.deletions
     for _ in range(3000):
         stage.run(10)
         most = max(most, len(deletions._deletions))

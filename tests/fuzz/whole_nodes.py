@@ -115,7 +115,7 @@ class Stage:
     def nonce(self) -> bytes:
         """The nonce of the node's current marker."""
         engine = self.node.engine
-        return struct.pack(">I16sQ", self.node.node, engine.boot_id, engine._state_hashes._next)
+        return struct.pack(">I16sQ", self.node.node, engine.boot_id, engine._jobs.state_hashes._next)
 
 
 @cache

@@ -287,7 +287,7 @@ def test_watches_of_every_type_need_the_right_to_read(users: Users, user: str) -
 
 @pytest.mark.parametrize("user", [*WITHOUT, "owner", "monitor", "root"])
 def test_operating_the_cluster_needs_rights_for_everything(users: Users, user: str) -> None:
-    admin = users.node.engine._admin
+    admin = users.node.engine._serving._admin
     known = {
         *admin._of_groups.operations, *admin._of_cluster.operations, *admin._observation.of_groups,
         *admin._observation.of_nodes, *admin._observation.of_this_node,
@@ -312,7 +312,7 @@ def test_a_client_without_a_user_is_cut_off(users: Users) -> None:
 def test_the_ids_of_what_a_session_holds_are_told(users: Users) -> None:
     users.enter("root")
     held: list[tuple[int, Any]] = []
-    admin = users.node.engine._admin
+    admin = users.node.engine._serving._admin
     admin.ask("session-holds", [GROUP, ID], lambda code, value: held.append((code, decode_value(value))))
     users.run(100)
     taken = [primitive.to_bytes() for type_, primitive in users.primitives.items() if NAMES[type_] in TAKING]
@@ -324,7 +324,7 @@ def test_ids_are_looked_up_on_another_node_if_their_names_are_there(users: Users
     nothing = PrimitiveId(users.far[counter].slot, Revision(1 << 40))
     users.turn_to(FAR)
     for user, code in (("elsewhere", Code.UNKNOWN_PRIMITIVE), ("reader", Code.BAD_REQUEST)):
-        users.node.engine._access._subjects._known.clear()
+        users.node.engine._serving.access._subjects._known.clear()
         users.enter(user)
         for primitive, expected in ((users.far[counter], code), (nothing, Code.UNKNOWN_PRIMITIVE)):
             for _ in range(2):

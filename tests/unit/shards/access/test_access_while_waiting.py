@@ -60,7 +60,7 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
         role_record("passing", USERS["writer"]), user_record("passing", ["passing"]), token_record(TOKEN)
     )
     engine = users.node.engine
-    engine._access._subjects._known.clear()
+    engine._serving.access._subjects._known.clear()
     users.enter("passing", TOKEN.id)
     went_on: set[int] = set()
     route = engine.routing.route
@@ -70,7 +70,7 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
             went_on.add(origin.request)
         route(origin, group, record)
 
-    monkeypatch.setattr(engine._access, "_route", note)
+    monkeypatch.setattr(engine._serving.access, "_route", note)
     held = Held(users, NodePart.ACCESS)
     known = list(operations())
     users.frame(FrameKind.OPS, encode_requests([
@@ -99,7 +99,7 @@ def test_what_waits_for_its_name_goes_on_only_with_the_rights_of_that_moment(
     ended = [frame for frame in users.received if frame[4] == FrameKind.WATCH_ENDED]
     if event in ("closed", "token ended"):
         assert not went_on and not answers and not ended
-        assert not engine._access._subjects._waiting
+        assert not engine._serving.access._subjects._waiting
         return
     right = READ if event == "right taken away" else WRITE
     assert went_on == {at for at, (*_, needed) in enumerate(known) if needed <= right}

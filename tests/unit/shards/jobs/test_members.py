@@ -162,10 +162,10 @@ def test_no_change_begins_that_would_cost_the_quorum() -> None:
     engines.run(3000)
     assert engines.members(GROUP) == [1, 2, 3]
     assert len(engines.leader.groups[GROUP].replica.membership.incoming) == 3
-    assert engines.leader._members.unfinished() == [GROUP]
+    assert engines.leader._jobs.members.unfinished() == [GROUP]
     engines.start(2)
     engines.run_until_placed(GROUP, [1, 2])
-    assert engines.leader._members.unfinished() == []
+    assert engines.leader._jobs.members.unfinished() == []
 
 
 def test_a_new_voter_that_is_lost_before_it_caught_up_is_replaced() -> None:

@@ -1,0 +1,85 @@
+"""Creates the background jobs of a node, and gives each its ticks and its answers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.balancing.balancer import Balancer
+from quorate.shards.group.groups import Groups
+from quorate.shards.jobs.deletions import Deletions
+from quorate.shards.jobs.leader_balancer import LeaderBalancer
+from quorate.shards.jobs.level_checks import LevelChecks
+from quorate.shards.jobs.lookups import PartitionLookups
+from quorate.shards.jobs.machine_digests import Comparisons
+from quorate.shards.jobs.member_changes import MemberChanges
+from quorate.shards.jobs.moves import Moves
+from quorate.shards.jobs.replica_comparisons import ReplicaComparisons
+from quorate.shards.jobs.state_hashes import StateHashes
+from quorate.shards.messages.forwarding import Forwarding
+from quorate.shards.messages.outbox import Outbox
+from quorate.shards.ports.requests import NodePart, Origin, SendRequest
+from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.ports.surroundings import Disk
+from quorate.shards.snapshots.snapshots import Snapshots
+from quorate.shards.system.known_cluster import KnownCluster
+
+
+class Jobs:
+    """What leaders do in the background. The jobs themselves are in ``shards/jobs``."""
+
+    def __init__(
+        self, node: NodeId, boot_id: bytes, settings: EngineSettings, known: KnownCluster, here: Groups,
+        forwarding: Forwarding, out: Outbox, send: SendRequest, disk: Disk, snapshots: Snapshots,
+        answer_status: Callable[[int, int, list[dict[str, Any]], list[list[int]]], None],
+    ) -> None:
+        groups, up, levels = here.all, forwarding.up, forwarding.levels
+        self.lookups: Final = PartitionLookups(known, here, out, send)
+        self.deletions: Final = Deletions(known, here, out, send)
+        self.digests: Final = Comparisons(node, known, here.touch, out, send)
+        self.level_checks: Final = LevelChecks(here, send)
+        self.members: Final = MemberChanges(known, here, up, send)
+        self.moves: Final = Moves(known, here, out, settings, send)
+        self.leaderships: Final = LeaderBalancer(
+            node, known, here, up, snapshots.sends_to, settings, disk
+        )
+        self.balancer: Final = Balancer(
+            node, known, groups, up, out.peer, out.note, settings, send, self.members.unfinished
+        )
+        self.replica_comparisons: Final = ReplicaComparisons(
+            node, known, groups, boot_id, up, levels, out.alarm, settings, disk, send
+        )
+        self.state_hashes: Final = StateHashes(
+            node, known, groups, boot_id, up, out.peer, settings, send, self.replica_comparisons,
+            answer_status,
+        )
+
+    def answer_handlers(self) -> dict[int, Callable[[Origin, bytes], None]]:
+        """The functions that take the answers to the jobs' own requests."""
+        return {
+            NodePart.LOOKUPS: self.lookups.answered,
+            NodePart.OPENINGS: self.lookups.answered,
+            NodePart.DELETIONS: self.deletions.answered,
+            NodePart.COMPARISONS: self.digests.answered,
+            NodePart.LEVELS: self.level_checks.answered,
+            NodePart.MOVES: self.moves.answered,
+            NodePart.STATE_HASHES: self.state_hashes.answered,
+            NodePart.REPLICAS: self.replica_comparisons.answered,
+        }
+
+    def tick(self, now_ms: int) -> None:
+        """Ticks the jobs that work on the state of groups."""
+        self.lookups.tick()
+        self.deletions.tick(now_ms)
+        self.digests.tick()
+        self.level_checks.tick()
+        self.moves.tick()
+        self.state_hashes.tick(now_ms)
+        self.replica_comparisons.tick(now_ms)
+
+    def tick_placement(self, now_ms: int) -> None:
+        """Ticks the jobs that place replicas and leaderships. Snapshots and replicas get their tick first."""
+        self.members.tick(now_ms)
+        self.leaderships.tick(now_ms)
+        self.balancer.tick(now_ms)

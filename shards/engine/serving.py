@@ -1,0 +1,116 @@
+"""Creates the parts that serve clients and operators, and tells them when connections open and close."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from quorate.primitives.wire.ids import NodeId
+from quorate.shards.access.audit import Audit, Caller
+from quorate.shards.access.clients import Clients
+from quorate.shards.access.control import AccessControl
+from quorate.shards.admin.admin import Administration
+from quorate.shards.admin.audited_requests import AuditedRequests
+from quorate.shards.admin.cluster_admin import ClusterAdministration
+from quorate.shards.admin.group_admin import GroupAdministration
+from quorate.shards.admin.observing import Observation
+from quorate.shards.admin.status import Status
+from quorate.shards.admin.under_way import UnderWay
+from quorate.shards.engine.background import Jobs
+from quorate.shards.engine.dispatch import Dispatch
+from quorate.shards.engine.known_partitions import KnownPartitions
+from quorate.shards.engine.routing import Routing
+from quorate.shards.group.groups import Groups
+from quorate.shards.messages.forwarding import Forwarding
+from quorate.shards.messages.outbox import Outbox
+from quorate.shards.messages.wire import SectionKind
+from quorate.shards.ports.requests import NodePart, Origin
+from quorate.shards.ports.settings import EngineSettings
+from quorate.shards.ports.surroundings import Process
+from quorate.shards.snapshots.snapshots import Snapshots
+from quorate.shards.system.known_cluster import KnownCluster
+from quorate.shards.telemetry.counts import Counts
+from quorate.shards.telemetry.journal import Journal
+from quorate.shards.watches.node_watches import NodeWatches
+
+
+class Serving:
+    """Access control, watches, status and administration, and the dispatch of requests to them."""
+
+    def __init__(
+        self, node: NodeId, boot_id: bytes, settings: EngineSettings, known: KnownCluster, here: Groups,
+        forwarding: Forwarding, out: Outbox, routing: Routing, partitions: KnownPartitions,
+        snapshots: Snapshots, jobs: Jobs, counts: Counts, journal: Journal,
+        quota_use: dict[str, dict[str, int]], process: Process, audit: Audit,
+        figures: Callable[[], dict[str, Any]], is_ready: Callable[[], bool],
+    ) -> None:
+        groups, up, levels, send = here.all, forwarding.up, forwarding.levels, routing.send
+        self._forwarding: Final = forwarding
+        self._clients: Final = Clients(process.client)
+        self.watches: Final = NodeWatches(
+            here, out, settings, self._clients.name_of, self._clients.caller, partitions.over, send
+        )
+        status: Final = Status(
+            node, known, groups, up, levels, self._clients.callers, figures, snapshots.describe,
+            jobs.replica_comparisons.differing, is_ready,
+        )
+        self.access: Final = AccessControl(
+            node, known, groups, up, out, forwarding.withdraw, routing.route, send, audit, self._ask
+        )
+        self._audited: Final = AuditedRequests(known, audit)
+        under_way: Final = UnderWay(node, boot_id, out.client, out.peer, out.alarm, self._audited.answered)
+        self._admin: Final = Administration(
+            node, known, here, up, routing.next_node, send,
+            self.access.administration, self._audited.begin, under_way,
+            GroupAdministration(
+                node, here.touch, out, snapshots.backups.ask, under_way.wait, under_way.reply
+            ),
+            ClusterAdministration(
+                node, known, up, levels, jobs.balancer.observations,
+                jobs.balancer.is_busy, quota_use,
+            ),
+            Observation(
+                known, groups, boot_id, self._clients, process, status.describe,
+                journal.describe, counts.busiest.lately,
+            ),
+        )
+        self.dispatch: Final = Dispatch(
+            node, known, here, forwarding, out, self._clients.sessions, partitions,
+            routing, self.access, audit, self._admin.frame, self.watches.frame, status.describe,
+            jobs.state_hashes.ask,
+            {
+                SectionKind.ADMIN: self._admin.section, SectionKind.ADMIN_REPLY: self._admin.replied,
+                SectionKind.REPORT_ASK: jobs.balancer.asked, SectionKind.REPORT: jobs.balancer.reported,
+                SectionKind.HASH: jobs.state_hashes.on_section,
+            },
+        )
+
+    def answer_handlers(self) -> dict[int, Callable[[Origin, bytes], None]]:
+        """The functions that take the answers to these parts' own requests."""
+        return {
+            NodePart.ADMIN: self._admin.answered,
+            NodePart.WATCHES: self.watches.answered,
+            NodePart.ACCESS: self.access.answered,
+        }
+
+    def tick(self, now_ms: int) -> None:
+        """Times out administrators' requests, and applies changed rights to connections."""
+        self._admin.tick(now_ms)
+        self.access.tick()
+
+    def opened(self, now_ms: int, connection: int, caller: Caller) -> None:
+        """A client has completed its handshake."""
+        self._clients.callers[connection] = caller
+        self.access.opened(connection, caller)
+
+    def closed(self, now_ms: int, connection: int) -> None:
+        """A client's connection has closed."""
+        self._clients.closed(connection)
+        self.access.closed(connection)
+        self._audited.closed(connection)
+        self._forwarding.closed(connection)
+        self.watches.closed(connection)
+
+    def _ask(self, operation: str, arguments: list[Any], answered: Callable[[int, bytes], object]) -> None:
+        """Sends an administrator's request of this node itself to a group's leader."""
+        self._admin.ask(operation, arguments, answered)
