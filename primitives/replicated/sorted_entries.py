@@ -46,15 +46,8 @@ class Op:
     """Commands, beyond those of maps and sets. Never renumber: they are in logs."""
 
     POP: Final = 32
-    """``[start, end, last]``: removes the first or, with ``last``, the last entry from ``start`` to before
-    ``end`` (empty: no bound), and answers it as a page. CONDITION: there is none. If the answer is not empty
-    then, the entries there belong to ended sessions and are being removed: ask again."""
     APPEND: Final = 33
-    """``[prefix, number, ttl, flags]``: sets a new entry, whose key is ``prefix`` and ``number`` in 16
-    digits, and answers the key. With 0, the partition chooses a number above all that it chose before;
-    otherwise CONDITION if the entry exists. Sets take no flags."""
     NUMBER: Final = 34
-    """``[]``: answers a new number, 8 bytes, for APPEND in another partition."""
 
 
 class Flag:
@@ -68,8 +61,6 @@ class QueryOp:
     """Queries, beyond those of maps and sets."""
 
     RANGE: Final = 32
-    """``[start, end, rows, contents, reverse]``: a page of the entries from ``start`` to before ``end``
-    (empty: no bound), in order or reversed; see ``pages``."""
 
 
 _BOUND_BYTES_MAX: Final = ENCODED_KEY_BYTES_MAX + 1
@@ -82,10 +73,16 @@ _NUMBERED: Final = b"number"
 """The key of the row of ``META`` with the last number that was chosen. It outlives the entries."""
 OVERFLOW: Final[Result] = (Code.OVERFLOW, b"all numbers of generated keys are used up")
 
-POP: Final = Operation("POP", _START, _END, Boolean("last"), space=Space.FREES)
-NUMBER: Final = Operation("NUMBER", space=Space.TAKES)
+POP: Final = Operation(
+    "POP", _START, _END, Boolean("last"), space=Space.FREES,
+    doc="Removes the first entry of the range, or with `last` the last one",
+    answer="a page with the entry. CONDITION: there is none; with a byte in the answer, entries of ended"
+    " sessions are being removed: ask again",
+)
+NUMBER: Final = Operation("NUMBER", space=Space.TAKES, answer="a new number, u64")
 RANGE: Final = Operation(
-    "RANGE", _START, _END, Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents"), Boolean("reverse")
+    "RANGE", _START, _END, Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents"), Boolean("reverse"),
+    answer="a page of entries in order",
 )
 
 
@@ -105,8 +102,13 @@ _NUMBER: Final = Number("number", 0, NUMBER_MAX)
 APPEND_ENTRY: Final = Operation(
     "APPEND", Prefix(), _NUMBER, Number("ttl", 0, TTL_MS_MAX, not_with=Flag.SESSION), Flags(Flag.SESSION),
     body=Body.VALUE, space=Space.TAKES,
+    doc="Body: the value",
+    answer="the new key. CONDITION: the entry exists",
 )
-APPEND_ELEMENT: Final = Operation("APPEND", Prefix(), _NUMBER, TTL, space=Space.TAKES)
+APPEND_ELEMENT: Final = Operation(
+    "APPEND", Prefix(), _NUMBER, TTL, space=Space.TAKES,
+    answer="the new element. CONDITION: it was there",
+)
 
 
 def is_prefix(item: Any) -> bool:

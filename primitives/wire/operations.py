@@ -1,7 +1,8 @@
 """Describes the commands and queries that clients may send. Each state machine describes its own.
 
 A leader refuses every request that does not match its description, before a command enters the log. Machines
-check their arguments again, because a log may hold commands that an older release accepted.
+check their arguments again, because a log may hold commands that an older release accepted. Some do so by
+the description, so what a released description permits must not change, except by ``later`` arguments.
 """
 
 from __future__ import annotations
@@ -274,20 +275,25 @@ class Operation:
     flag with which a body of :data:`Body.COMPARED` has a value. ``level``: the cluster's level from which on
     a command may be logged, because nodes of a release without it would apply it differently. ``later``:
     arguments behind the others that may be left out, and need ``later_level``.
+
+    ``doc`` says what it does and what its body holds, and ``answer`` what it answers. Both are Markdown for
+    ``docs/reference/operations.generated.md``.
     """
 
-    __slots__ = ("_flags_at", "_former", "_lengths_at", "_related", "_shortest", "arguments", "body",
-                 "body_bytes_max", "by_holder", "compares", "counts", "deferred", "each", "key_at",
-                 "key_step", "later_level", "least", "level", "most", "name", "optional", "replaces",
-                 "space")
+    __slots__ = ("_flags_at", "_former", "_lengths_at", "_related", "_shortest", "answer", "arguments",
+                 "body", "body_bytes_max", "by_holder", "compares", "counts", "deferred", "doc", "each",
+                 "key_at", "key_step", "later_level", "least", "level", "most", "name", "optional",
+                 "replaces", "space")
 
     def __init__(
         self, name: str, *arguments: Argument, optional: int = 0, each: tuple[Argument, ...] = (),
         least: int = 0, most: int = 0, body: int = Body.NOTHING, body_bytes_max: int = VALUE_BYTES_MAX,
         compares: int = 0, space: int = Space.UNSAID, replaces: int = 0, deferred: bool = False,
         by_holder: bool = False, level: int = LEVEL_MIN, later: tuple[Argument, ...] = (),
-        later_level: int = LEVEL_MIN,
+        later_level: int = LEVEL_MIN, doc: str = "", answer: str = "",
     ) -> None:
+        self.doc: Final = doc
+        self.answer: Final = answer
         self._former: Final = len(arguments)
         """The number of arguments without those that were added later."""
         self._shortest: Final = len(arguments) - optional
@@ -372,6 +378,14 @@ class Operation:
             self.check_body(args, body)
         return size
 
+    def permits(self, args: list[Any], body: bytes) -> bool:
+        """Whether arguments and body match the description."""
+        try:
+            self.measure(args, body)
+        except Refused:
+            return False
+        return True
+
     def _measure_each(self, args: list[Any]) -> int:
         """The part of :meth:`measure` for repeated arguments."""
         each, first, count = self.each, len(self.arguments), len(args)
@@ -453,17 +467,20 @@ class Operations:
 
     ``once``: the commands that make a token, a ticket or a version of the revision. All calls of a
     transaction share one revision, so it may have only one of these for a primitive. None: all commands.
+
+    ``doc``: what applies to several operations, as Markdown.
     """
 
-    __slots__ = ("_once", "commands", "has_capacity", "has_class", "level", "partitioned", "queries",
+    __slots__ = ("_once", "commands", "doc", "has_capacity", "has_class", "level", "partitioned", "queries",
                  "takes_space")
 
     def __init__(
         self, commands: Mapping[int, Operation], queries: Mapping[int, Operation], *,
         partitioned: bool = False, has_capacity: bool = False, has_class: bool = False,
         level: int = LEVEL_MIN,
-        once: Collection[int] | None = None,
+        once: Collection[int] | None = None, doc: str = "",
     ) -> None:
+        self.doc: Final = doc
         self._once: Final = None if once is None else frozenset(once)
         self.commands: Final = commands
         self.queries: Final = queries
@@ -494,4 +511,4 @@ PAGE_BY_INDEX: Final = Operation(
     "PAGE", Bytes("after", 8, 8, or_none=True), Number("rows", 1, PAGE_ROWS_MAX), Boolean("with contents")
 )
 CLEAR: Final = Operation("CLEAR", space=Space.FREES)
-SIZE: Final = Operation("SIZE")
+SIZE: Final = Operation("SIZE", answer="u64")

@@ -11,7 +11,6 @@ import pytest
 
 import quorate.blocking
 from quorate import Put
-from quorate.primitives.registry import TYPES
 from quorate.testing import Cluster, cluster
 from tests.cluster import async_programs, thread_programs
 from tests.cluster.async_programs import (
@@ -28,6 +27,7 @@ from tests.cluster.async_programs import (
     STYLES,
     TOTALS,
 )
+from tests.helpers.core_types import CORE_TYPES
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -114,4 +114,4 @@ def check(client: quorate.blocking.Client) -> None:
     paid = len(STYLES) * ROUNDS
     assert list(client.kv("bank").items()) == [("ann", SAVINGS - paid), ("bob", paid)]
     assert client.etcd("settings").get("bank/opens") == b"9"
-    assert {found.type for found in client.primitives()} == {found.name for found in TYPES}
+    assert {found.type for found in client.primitives()} >= CORE_TYPES

@@ -67,7 +67,13 @@ def run(copy: Path, *command: str) -> None:
 
 def test_the_type_lacks_nothing(copy: Path) -> None:
     run(copy, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/unit/primitives/test_registry.py",
-        "tests/docs/test_protocol_vectors.py", "-k", "every")
+        "tests/docs/test_protocol_vectors.py", "tests/unit/primitives/host/test_cache_sizes.py",
+        "-k", "every")
+
+
+def test_the_tests_of_rights_and_transactions_cover_it_without_a_change(copy: Path) -> None:
+    run(copy, "-m", "pytest", "-q", "-p", "no:cacheprovider", "tests/unit/primitives/test_transactions.py",
+        "tests/unit/shards/access/test_access_matrix.py", "-k", "peak or tables")
 
 
 @pytest.mark.cluster

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import runpy
 from pathlib import Path
 from typing import Any
 
@@ -79,13 +80,22 @@ def _section(heading: str) -> str:
     return re.split(r"\n##+ ", PAGE.split(f"\n{heading}\n")[1])[0]
 
 
-@pytest.mark.parametrize("number", OPERATIONS)
-def test_every_operation_is_on_the_page(number: int) -> None:
+def test_the_page_of_every_types_operations_is_up_to_date() -> None:
+    tool = runpy.run_path(str(Path(__file__).parents[2] / "docs" / "tools" / "operations.py"))
+    assert tool["PAGE"].read_text(encoding="utf-8") == tool["text"](), "run make generated"
+
+
+def test_every_query_of_a_type_says_what_it_answers() -> None:
+    for number, described in OPERATIONS.items():
+        for query in described.queries.values():
+            assert query.answer or number <= Type.SYSTEM, f"{NAMES[number]} {query.name} lacks answer="
+
+
+@pytest.mark.parametrize("number", [number for number in OPERATIONS if number <= Type.SYSTEM])
+def test_every_operation_of_sessions_and_names_is_on_the_page(number: int) -> None:
     described = OPERATIONS[number]
     heading = "## Names" if number == Type.CATALOG else f"### {number} {NAMES[number]}"
     section = _section(heading)
-    for number_and_name in re.findall(r"has all commands and queries of a \[\w+\]\(#(\d+-\w+)\)", section):
-        section += _section(f"### {number_and_name.replace('-', ' ')}")
     for kind, operations in (("command", described.commands), ("query", described.queries)):
         for op, operation in operations.items():
             deferred = r" \(deferred\)" if operation.deferred else ""

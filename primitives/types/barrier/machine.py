@@ -17,39 +17,29 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import Code, InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
-from quorate.primitives.replicated.arguments import BAD_ARGS, CONDITION, bad_op, within
+from quorate.primitives.replicated.arguments import CONDITION, bad_op
+from quorate.primitives.replicated.checked import CheckedMachine
 from quorate.primitives.replicated.gate import GATE_TABLES, PASSED, Gate
-from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
-from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.replicated.machine import OK, Context, Result, View
 from quorate.primitives.wire.operations import TOKEN, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     WAIT: Final = 1
-    """``[]``: the reply is deferred until enough parties wait; see ``gate.PASSED``. CONDITION: the barrier is
-    broken."""
     ABORT: Final = 2
-    """``[]``: breaks the barrier."""
     RESET: Final = 3
-    """``[]``: repairs the barrier. Those that wait are answered CONDITION."""
     ENTER: Final = 4
-    """``[]``: the reply is deferred until enough parties have entered. The first part of ``gate.PASSED`` is
-    the token."""
     LEAVE: Final = 5
-    """``[token]``: the reply is deferred until all parties of the round have left. CONDITION: that party, of
-    this session, has left."""
     QUIT: Final = 6
-    """``[token]``: the same, but answered at once."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     STATE: Final = 1
-    """``[]``: see ``STATE``."""
 
 
 STATE: Final = struct.Struct(">QQ?Q")
@@ -182,34 +172,48 @@ def _leave(ctx: Context, token: int, *, wait: bool) -> Result:
     return answer
 
 
-class BarrierMachine(Machine):
+class BarrierMachine(CheckedMachine):
     """The replicated half of :class:`Barrier`."""
 
     TYPE = 32
     NAME = "barrier"
     OPERATIONS = Operations(
         {
-            Op.WAIT: Operation("WAIT", deferred=True, space=Space.NEEDED),
-            Op.ABORT: Operation("ABORT", space=Space.FREES),
-            Op.RESET: Operation("RESET", space=Space.NEEDED),
-            Op.ENTER: Operation("ENTER", deferred=True, space=Space.NEEDED),
-            Op.LEAVE: Operation("LEAVE", TOKEN, deferred=True, by_holder=True, space=Space.FREES),
-            Op.QUIT: Operation("QUIT", TOKEN, space=Space.FREES),
+            Op.WAIT: Operation(
+                "WAIT", deferred=True, space=Space.NEEDED,
+                answer="a passage, when all parties wait. CONDITION: the barrier is broken, or was reset",
+            ),
+            Op.ABORT: Operation("ABORT", space=Space.FREES, doc="Breaks the barrier"),
+            Op.RESET: Operation(
+                "RESET", space=Space.NEEDED,
+                doc="Repairs the barrier. Calls that wait are answered CONDITION",
+            ),
+            Op.ENTER: Operation(
+                "ENTER", deferred=True, space=Space.NEEDED,
+                answer="a passage, when all parties have entered. Its ticket is the party's token",
+            ),
+            Op.LEAVE: Operation(
+                "LEAVE", TOKEN, deferred=True, by_holder=True, space=Space.FREES,
+                answer="when all parties of the round have left. CONDITION: this party of this session has"
+                " left",
+            ),
+            Op.QUIT: Operation("QUIT", TOKEN, space=Space.FREES, answer="as for LEAVE, but at once"),
         },
-        {QueryOp.STATE: Operation("STATE")},
-        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
+        {
+            QueryOp.STATE: Operation(
+                "STATE",
+                answer="parties needed u64, calls of WAIT that wait u64, broken u8, parties in the round u64",
+            ),
+        },
+        has_capacity=True,
+        level=LEVEL_OF_MORE_TYPES,
+        doc="A *passage* is a ticket u64 and an arrival number u32, from 0.",
     )
 
-    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+    def execute(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
         if op == Op.LEAVE or op == Op.QUIT:
-            if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
-                return BAD_ARGS
             return _leave(ctx, args[0], wait=op == Op.LEAVE)
-        if not Op.WAIT <= op <= Op.QUIT:
-            return _BAD_OP
-        if args or body:
-            return BAD_ARGS
         if op == Op.WAIT:
             return _wait(ctx)
         if op == Op.ENTER:

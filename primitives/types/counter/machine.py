@@ -15,21 +15,17 @@ from quorate.primitives.wire.operations import INTEGER, Number, Operation, Opera
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     SET: Final = 1
-    """``[n]``."""
     ADD: Final = 2
-    """``[n]``; answers the new number."""
     COMPARE_AND_SET: Final = 3
-    """``[old, new]``; CONDITION if the number is not ``old``."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[]``; answers the number."""
 
 
 NUMBER: Final = struct.Struct(">q")
@@ -50,13 +46,16 @@ class CounterMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.SET: Operation("SET", INTEGER, space=Space.TAKES),
-            Op.ADD: Operation("ADD", INTEGER, space=Space.TAKES),
+            Op.ADD: Operation("ADD", INTEGER, space=Space.TAKES, answer="the new number, 8 bytes, signed"),
             Op.COMPARE_AND_SET: Operation(
                 "COMPARE_AND_SET", Number("old", INT_MIN, INT_MAX), Number("new", INT_MIN, INT_MAX),
                 space=Space.TAKES,
+                answer="CONDITION: it is another",
             ),
         },
-        {QueryOp.GET: Operation("GET")},
+        {
+            QueryOp.GET: Operation("GET", answer="the number, 8 bytes, signed; 0 if never set"),
+        },
         once=(),
     )
 

@@ -57,43 +57,27 @@ MANY_MAX: Final = 150
 
 
 class Op:
-    """Commands. Never renumber: they are in logs. A missing entry counts as 0. Numbers have 8 bytes."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     SET: Final = 1
-    """``[key, n]``."""
     ADD: Final = 2
-    """``[key, n]``; answers the new number."""
     COMPARE_AND_SET: Final = 3
-    """``[key, old, new]``; CONDITION if the number is not ``old``."""
     REMOVE: Final = 4
-    """``[key]``; answers the number, or CONDITION if there is no entry."""
     DISCARD: Final = 5
-    """``[key, n]``: subtracts up to ``n`` from a number above 0, and removes the entry at 0. Answers how much
-    it subtracted."""
     ADD_MANY: Final = 6
-    """``[key, n, key, n, ...]``: all of them, or none if a number would leave the range of 64 bits."""
     REMOVE_ZEROS: Final = 7
-    """``[]``: removes up to ``MANY_MAX`` entries whose number is 0. Answers how many, 4 bytes."""
     CLEAR: Final = 8
-    """``[]``."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[key]``; answers the number, or CONDITION if there is no entry."""
     GET_MANY: Final = 2
-    """``[key, ...]``; a series of the numbers of the first keys; see ``pages``."""
     SIZE: Final = 3
-    """``[]``; the number of entries, 8 bytes."""
     TOTAL: Final = 4
-    """``[]``; the sum of all numbers, 16 bytes."""
     PAGE: Final = 5
-    """``[after, rows, values]``: a page of the entries after the key ``after`` (empty: all), like a map's."""
     RANKS: Final = 6
-    """``[after, rows, descending]``: a page of the entries by number, then by key. A row's key is its rank:
-    the number plus 2⁶³, 8 bytes, and the key. ``after`` is such a rank (empty: all)."""
 
 
 RANKS: Final = entries.TABLES
@@ -265,31 +249,55 @@ class CounterMapMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.SET: Operation("SET", KEY, INTEGER, space=Space.TAKES),
-            Op.ADD: Operation("ADD", KEY, INTEGER, space=Space.TAKES),
+            Op.ADD: Operation("ADD", KEY, INTEGER, space=Space.TAKES, answer="the new number"),
             Op.COMPARE_AND_SET: Operation(
                 "COMPARE_AND_SET", KEY, Number("old", INT_MIN, INT_MAX), Number("new", INT_MIN, INT_MAX),
                 space=Space.TAKES,
+                answer="CONDITION: it is another",
             ),
-            Op.REMOVE: Operation("REMOVE", WANTED_KEY, space=Space.FREES),
-            Op.DISCARD: Operation("DISCARD", WANTED_KEY, Number("n", 1), space=Space.FREES),
-            Op.ADD_MANY: Operation("ADD_MANY", each=(KEY, INTEGER), most=MANY_MAX, space=Space.TAKES),
-            Op.REMOVE_ZEROS: Operation("REMOVE_ZEROS", space=Space.FREES),
+            Op.REMOVE: Operation(
+                "REMOVE", WANTED_KEY, space=Space.FREES,
+                answer="the number. CONDITION: no entry",
+            ),
+            Op.DISCARD: Operation(
+                "DISCARD", WANTED_KEY, Number("n", 1), space=Space.FREES,
+                doc="Subtracts up to `n` from a number above 0, and removes the entry at 0",
+                answer="how much was subtracted",
+            ),
+            Op.ADD_MANY: Operation(
+                "ADD_MANY", each=(KEY, INTEGER), most=MANY_MAX, space=Space.TAKES,
+                doc="Adds all, or none if a number would leave the range of 64 bits",
+            ),
+            Op.REMOVE_ZEROS: Operation(
+                "REMOVE_ZEROS", space=Space.FREES,
+                doc="Removes entries whose number is 0",
+                answer="u32: how many entries were removed; after 150, ask again",
+            ),
             Op.CLEAR: CLEAR,
         },
         {
-            QueryOp.GET: Operation("GET", WANTED_KEY),
-            QueryOp.GET_MANY: Operation("GET_MANY", each=(WANTED_KEY,), least=1, most=PAGE_ROWS_MAX),
+            QueryOp.GET: Operation("GET", WANTED_KEY, answer="the number. CONDITION: no entry"),
+            QueryOp.GET_MANY: Operation(
+                "GET_MANY", each=(WANTED_KEY,), least=1, most=PAGE_ROWS_MAX,
+                answer="like a map's, with numbers",
+            ),
             QueryOp.SIZE: SIZE,
-            QueryOp.TOTAL: Operation("TOTAL"),
-            QueryOp.PAGE: PAGE_BY_KEY,
+            QueryOp.TOTAL: Operation("TOTAL", answer="the sum of all numbers, signed, 16 bytes"),
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE_BY_KEY.arguments,
+                answer="a page of entries by key, like a map's",
+            ),
             QueryOp.RANKS: Operation(
                 "RANKS", Bytes("after", 0, U64.size + ENCODED_KEY_BYTES_MAX),
                 Number("rows", 1, PAGE_ROWS_MAX), Boolean("descending"),
+                doc="`after` is a rank or empty",
+                answer="a page by rank, without contents. A rank is the number plus 2⁶³, u64, and the key",
             ),
         },
         partitioned=True,
         level=LEVEL_OF_MORE_TYPES,
         once=(),
+        doc="Numbers are signed and have 8 bytes. A key without an entry counts 0.",
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -24,12 +24,11 @@ from quorate.primitives.replicated.arguments import (
     PENDING,
     TOO_LARGE,
     bad_op,
-    within,
 )
 from quorate.primitives.replicated.line import SLICE_WAITERS, WAITERS_MAX, Line, LineEntry
 from quorate.primitives.replicated.machine import OK, Context, Machine, Result, View
 from quorate.primitives.wire.claims import Claim
-from quorate.primitives.wire.limits import HISTORY_AGE_MS, INT_MAX, PAGE_BYTES_MAX, PAGE_ROWS_MAX
+from quorate.primitives.wire.limits import HISTORY_AGE_MS, PAGE_BYTES_MAX, PAGE_ROWS_MAX
 from quorate.primitives.wire.operations import Body, Bytes, Number, Operation, Operations, Space
 from quorate.primitives.wire.pages import encode_page
 from quorate.primitives.wire.records import U64
@@ -39,34 +38,22 @@ DATA_BYTES_MAX: Final = 64 * 1024
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     CAMPAIGN: Final = 1
-    """``[]``, body: the candidate's data. Answers the term and the candidate's id, 8 bytes each; the
-    reply is deferred until it leads. CONDITION if the candidate was evicted."""
     RESIGN: Final = 2
-    """``[term]``; CONDITION if that term, of this session, is over."""
     ATTEND: Final = 3
-    """``[term]``: the reply is deferred until that term, of this session, is over."""
     ANOINT: Final = 4
-    """``[id]``: makes that candidate the leader. This and the following answer CONDITION for an id that is no
-    candidate."""
     PROMOTE: Final = 5
-    """``[id]``: makes that candidate the next to lead."""
     DEMOTE: Final = 6
-    """``[id]``: makes that candidate the last to lead, and ends its term if it leads."""
     EVICT: Final = 7
-    """``[id]``: removes that candidate, and ends its term if it leads."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     LEADER: Final = 1
-    """``[]``; the leader as in the value of ``LED``, or CONDITION if there is none."""
     LEADERSHIP: Final = 2
-    """``[after]``: the answer of LEADER after its length (4 bytes; 0: none), then a page (see ``pages``) of
-    the candidates after the rank ``after`` (empty: all): rank, and session, id and data."""
 
 
 LED: Final = 16
@@ -293,28 +280,62 @@ class ElectionMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.CAMPAIGN: Operation(
-                "CAMPAIGN", body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, deferred=True, space=Space.NEEDED
+                "CAMPAIGN", body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, deferred=True, space=Space.NEEDED,
+                doc="Body: data, a value of up to 64 KiB",
+                answer="the term u64 and the candidate's id u64, when it leads. CONDITION: it was evicted",
             ),
-            Op.RESIGN: Operation("RESIGN", _TERM, space=Space.FREES),
-            Op.ATTEND: Operation("ATTEND", _TERM, deferred=True, by_holder=True, space=Space.NEEDED),
-            Op.ANOINT: Operation("ANOINT", _CANDIDATE_ID, space=Space.NEEDED),
-            Op.PROMOTE: Operation("PROMOTE", _CANDIDATE_ID, space=Space.NEEDED),
-            Op.DEMOTE: Operation("DEMOTE", _CANDIDATE_ID, space=Space.NEEDED),
-            Op.EVICT: Operation("EVICT", _CANDIDATE_ID, space=Space.FREES),
+            Op.RESIGN: Operation(
+                "RESIGN", _TERM, space=Space.FREES,
+                answer="CONDITION: this term of this session is over",
+            ),
+            Op.ATTEND: Operation(
+                "ATTEND", _TERM, deferred=True, by_holder=True, space=Space.NEEDED,
+                answer="OK when this term of this session is over",
+            ),
+            Op.ANOINT: Operation(
+                "ANOINT", _CANDIDATE_ID, space=Space.NEEDED,
+                doc="This candidate leads at once",
+                answer="CONDITION: no such candidate",
+            ),
+            Op.PROMOTE: Operation(
+                "PROMOTE", _CANDIDATE_ID, space=Space.NEEDED,
+                doc="This candidate is the next to lead",
+                answer="CONDITION: no such candidate",
+            ),
+            Op.DEMOTE: Operation(
+                "DEMOTE", _CANDIDATE_ID, space=Space.NEEDED,
+                doc="This candidate is the last to lead; if it leads, its term ends",
+                answer="CONDITION: no such candidate",
+            ),
+            Op.EVICT: Operation(
+                "EVICT", _CANDIDATE_ID, space=Space.FREES,
+                doc="Removes the candidate; if it leads, its term ends",
+                answer="CONDITION: no such candidate",
+            ),
         },
         {
-            QueryOp.LEADER: Operation("LEADER"),
-            QueryOp.LEADERSHIP: Operation("LEADERSHIP", Bytes("after", 8, 8, or_none=True)),
+            QueryOp.LEADER: Operation(
+                "LEADER",
+                answer="term u64, session number u64, id u64 and data. CONDITION: there is no leader",
+            ),
+            QueryOp.LEADERSHIP: Operation(
+                "LEADERSHIP", Bytes("after", 8, 8, or_none=True),
+                doc="A rank u64 or empty",
+                answer="length u32 of what LEADER answers, or 0; that; a page by rank: session number u64,"
+                " id u64 and data",
+            ),
         },
+        doc="Terms are fencing tokens, like a lock's.",
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes one of :class:`Op`."""
         if op == Op.CAMPAIGN:
             return BAD_ARGS if args else _campaign(ctx, body)
-        if op not in _ARRANGEMENTS and op != Op.RESIGN and op != Op.ATTEND:
+        operation = self.OPERATIONS.commands.get(op)
+        if operation is None:
             return _BAD_OP
-        if body or len(args) != 1 or not within(args[0], 0, INT_MAX):
+        if not operation.permits(args, body):
             return BAD_ARGS
         if op == Op.RESIGN:
             return _resign(ctx, _state(ctx), ctx.session, args[0])

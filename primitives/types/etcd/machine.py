@@ -44,63 +44,34 @@ from quorate.primitives.wire.records import U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs. The answer to each begins with the present revision, 8
-    bytes."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     TRANSACT: Final = 1
-    """``[]``, body: a transaction. Answers its outcome."""
     COMPACT: Final = 2
-    """``[revision]``: what the entries were before that revision can no longer be read."""
     GRANT: Final = 3
-    """``[lease, ttl]``: a new lease, for so many seconds. 0: the machine chooses the id. Answers it, 8 bytes.
-    CONDITION: the lease exists."""
     REVOKE: Final = 4
-    """``[lease]``: ends it and removes its entries, many of them in slices. Answers ``kv_leases.WHOLE`` or
-    nothing. CONDITION: it has ended."""
     RENEW: Final = 5
-    """``[lease…]``. Answers for each its time to live in seconds, 8 bytes; 0: it has ended."""
     HOLD: Final = 10
-    """``[revision]``: no compaction removes it for ``etcd_revisions.HOLD_MS``."""
     TRANSACT_LARGE: Final = 11
-    """``[revision]``, body: a large transaction, and verdicts at that revision unless it is 0. Answers like
-    TRANSACT. See ``machine_transactions.py``."""
     ALARM: Final = 15
-    """``[member, kind, raised]``: raises or disarms an alarm. Answers it, unless there was none to disarm."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     RANGE: Final = 1
-    """``[]``, body: a range. Answers the present revision and a page."""
     COUNT: Final = 2
-    """``[revision]``, body: key and end of a range. Answers the number of its entries, 8 bytes. If they are
-    many, only the first ones are counted, and the key from which to go on follows."""
     LEASE: Final = 3
-    """``[lease]``: the seconds that it was granted, and those that are left, 8 bytes each. CONDITION: it has
-    ended."""
     LEASE_KEYS: Final = 4
-    """``[lease, rows]``, body: a key, or an empty one. A page (see ``pages``) of the keys behind it whose
-    entries end with the lease."""
     LEASES: Final = 5
-    """``[after, rows]``: a page of the leases, whose keys are their ids, 8 bytes."""
     STATE: Final = 6
-    """``[]``: the present revision, and the oldest that can be read (0: any), 8 bytes each."""
     AT: Final = 7
-    """``[revision]``: a revision of the Raft group, 8 bytes. A watch that begins there gets all changes after
-    ``revision``."""
     READ: Final = 8
-    """``[]``, body: a transaction that changes nothing. Answers like TRANSACT."""
     ALARMS: Final = 15
-    """``[]``: the present revision, and the alarms; see ``machine_alarms.py``."""
     RANGE_KEPT: Final = 16
-    """Like RANGE, also at a compacted revision that is still kept: see ``machine_revisions.py``."""
     COUNT_KEPT: Final = 17
-    """The same for COUNT."""
     AT_KEPT: Final = 18
-    """The same for AT."""
     READ_LARGE: Final = 19
-    """Like TRANSACT_LARGE, for a transaction that changes nothing."""
 
 
 RENEWED_MAX: Final = 256
@@ -271,48 +242,112 @@ class EtcdMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.TRANSACT: _Transact(
-                "TRANSACT", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX, space=Space.TAKES
+                "TRANSACT", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX, space=Space.TAKES,
+                doc="Body: a transaction",
+                answer="an outcome",
             ),
-            Op.COMPACT: Operation("COMPACT", _REVISION, space=Space.FREES),
-            Op.GRANT: Operation("GRANT", _LEASE, Number("ttl", 1, TTL_S_MAX), space=Space.TAKES),
-            Op.REVOKE: Operation("REVOKE", _LEASE, space=Space.FREES),
-            Op.RENEW: Operation("RENEW", each=(_LEASE,), least=1, most=RENEWED_MAX, space=Space.NEEDED),
+            Op.COMPACT: Operation(
+                "COMPACT", _REVISION, space=Space.FREES,
+                doc="Earlier revisions can no longer be read",
+            ),
+            Op.GRANT: Operation(
+                "GRANT", _LEASE, Number("ttl", 1, TTL_S_MAX), space=Space.TAKES,
+                doc="A new lease for `ttl` seconds. With `lease` 0, the cluster chooses the id",
+                answer="the id, i64. CONDITION: the lease exists",
+            ),
+            Op.REVOKE: Operation(
+                "REVOKE", _LEASE, space=Space.FREES,
+                doc="Ends the lease and removes its entries",
+                answer="from level 9 on a byte 1 if no entry is left. Otherwise timers may still remove"
+                " some: ask LEASE_KEYS until it has none. CONDITION: it has ended",
+            ),
+            Op.RENEW: Operation(
+                "RENEW", each=(_LEASE,), least=1, most=RENEWED_MAX, space=Space.NEEDED,
+                answer="for each its time to live in seconds, i64; 0: it has ended",
+            ),
             Op.HOLD: Operation(
-                "HOLD", Number("revision", 1), space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES
+                "HOLD", Number("revision", 1), space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES,
+                answer="nothing. No compaction removes this revision or a later one for 10 s",
             ),
             Op.TRANSACT_LARGE: _TransactLarge(
                 "TRANSACT_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
                 space=Space.TAKES, later_level=LEVEL_OF_LARGE_KEY_SPACES,
+                doc="Body: a transaction, then its verdicts as bytes unless the revision is 0",
+                answer="an outcome",
             ),
             Op.ALARM: etcd_alarms.SET,
         },
         {
-            QueryOp.RANGE: Operation("RANGE", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX),
-            QueryOp.COUNT: Operation("COUNT", _REVISION, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX),
-            QueryOp.LEASE: Operation("LEASE", _LEASE),
-            QueryOp.LEASE_KEYS: Operation(
-                "LEASE_KEYS", _LEASE, _ROWS, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX
+            QueryOp.RANGE: Operation(
+                "RANGE", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
+                doc="Body: a range",
+                answer="the present revision u64, a page",
             ),
-            QueryOp.LEASES: Operation("LEASES", Bytes("after", 8, 8, or_none=True), _ROWS),
-            QueryOp.STATE: Operation("STATE"),
-            QueryOp.ALARMS: Operation("ALARMS", level=LEVEL_OF_LARGE_KEY_SPACES),
-            QueryOp.AT: Operation("AT", _REVISION),
-            QueryOp.READ: Operation("READ", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX),
+            QueryOp.COUNT: Operation(
+                "COUNT", _REVISION, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
+                doc="Body: bytes key, bytes end",
+                answer="u64; if a key follows, go on from there, at the same revision",
+            ),
+            QueryOp.LEASE: Operation(
+                "LEASE", _LEASE,
+                answer="time to live and time left in seconds, i64 each. CONDITION: it has ended",
+            ),
+            QueryOp.LEASE_KEYS: Operation(
+                "LEASE_KEYS", _LEASE, _ROWS, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
+                doc="Body: bytes after",
+                answer="a page of the keys of its entries, as other types have pages. From level 9 on, it"
+                " may be empty although more follow: ask again",
+            ),
+            QueryOp.LEASES: Operation(
+                "LEASES", Bytes("after", 8, 8, or_none=True), _ROWS,
+                answer="a page of the leases, as for LEASE_KEYS, whose keys are their ids, i64",
+            ),
+            QueryOp.STATE: Operation(
+                "STATE",
+                answer="the present revision, and the oldest that can be read, 0: any; u64 each",
+            ),
+            QueryOp.ALARMS: Operation(
+                "ALARMS", level=LEVEL_OF_LARGE_KEY_SPACES,
+                answer="the present revision u64, and each alarm as for ALARM",
+            ),
+            QueryOp.AT: Operation(
+                "AT", _REVISION,
+                answer="a revision of the group, u64: a watch that begins there gets all later changes",
+            ),
+            QueryOp.READ: Operation(
+                "READ", body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
+                doc="Body: a transaction that changes nothing",
+                answer="like TRANSACT",
+            ),
             QueryOp.RANGE_KEPT: Operation(
                 "RANGE_KEPT", body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
                 level=LEVEL_OF_LARGE_KEY_SPACES,
+                doc="Like RANGE",
+                answer="like RANGE, also at a compacted revision that is still kept",
             ),
             QueryOp.COUNT_KEPT: Operation(
                 "COUNT_KEPT", _REVISION, body=Body.VALUE, body_bytes_max=_QUERY_BYTES_MAX,
                 level=LEVEL_OF_LARGE_KEY_SPACES,
+                doc="Like COUNT",
+                answer="like COUNT, also at a compacted revision that is still kept",
             ),
-            QueryOp.AT_KEPT: Operation("AT_KEPT", _REVISION, level=LEVEL_OF_LARGE_KEY_SPACES),
+            QueryOp.AT_KEPT: Operation(
+                "AT_KEPT", _REVISION, level=LEVEL_OF_LARGE_KEY_SPACES,
+                doc="Like AT",
+                answer="like AT, also at a compacted revision that is still kept",
+            ),
             QueryOp.READ_LARGE: Operation(
                 "READ_LARGE", _REVISION, body=Body.VALUE, body_bytes_max=REQUEST_BYTES_MAX,
                 level=LEVEL_OF_LARGE_KEY_SPACES,
+                doc="Like TRANSACT_LARGE, for a transaction that changes nothing",
+                answer="like TRANSACT",
             ),
         },
         level=LEVEL_OF_ETCD,
+        doc="""
+        The protocol describes the [formats](../protocol.md#formats-of-etcd) of bodies, answers and events.
+        The answer to each command begins with the present revision, u64.
+        """,
     )
 
     def remains(self, view: View) -> bytes:

@@ -29,6 +29,9 @@ TOO_MANY_TEXT: Final = "etcdserver: too many requests"
 SET: Final = Operation(
     "ALARM", Number("member", INT_MIN, INT_MAX), Number("kind", NO_SPACE, CORRUPT), Boolean("raised"),
     space=Space.NEEDED, level=LEVEL_OF_LARGE_KEY_SPACES,
+    doc="Raises or disarms an alarm. Kind 1 refuses puts and GRANT; kind 2 all commands but RENEW and ALARM."
+    " At most 256 are raised",
+    answer="the alarm: i64 member, u8 kind. Nothing if there was none to disarm",
 )
 _ROW: Final = b"alarms"
 """The row of ``META`` with all alarms, in the order in which they were raised. There is none without any."""

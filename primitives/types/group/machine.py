@@ -55,35 +55,23 @@ MEMBERS_MAX: Final = 100_000
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     JOIN: Final = 1
-    """``[id, grace]``, body: the metadata. Answers the token, 8 bytes, or CONDITION if a living session has
-    that member."""
     LEAVE: Final = 2
-    """``[token]``. This and the following answer CONDITION if that membership, of this session, has ended."""
     UPDATE: Final = 3
-    """``[token]``, body: the new metadata."""
     FORGET: Final = 4
-    """``[id]``: removes a lost member. CONDITION if it is present, or no member."""
     SEND: Final = 5
-    """``[id]``, body: the message. The reply is deferred until the member acknowledges the message: see
-    :func:`acknowledged`. CONDITION if it is no member, or leaves before."""
     SEND_ANY: Final = 6
-    """``[]``, body: the message. The same for the member that takes it."""
     RECEIVE: Final = 7
-    """``[token]``: answers ``RECEIVED`` and the next message; the reply is deferred while there is none."""
     ACKNOWLEDGE: Final = 8
-    """``[token, message]``, body: the reply. CONDITION also if the sender no longer waits."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[id]``: the member as in an event, or CONDITION."""
     PAGE: Final = 2
-    """``[after, rows, contents]``: a page of the members by id; see ``pages``."""
 
 
 JOINED: Final = 16
@@ -485,10 +473,13 @@ def _forget(ctx: Context, id: bytes) -> Result:
     return OK
 
 
-def _value(name: str, *arguments: Any, space: int, deferred: bool = False) -> Operation:
+def _value(
+    name: str, *arguments: Any, space: int, doc: str, answer: str, deferred: bool = False
+) -> Operation:
     """A command whose body is a value."""
     return Operation(
-        name, *arguments, body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, space=space, deferred=deferred
+        name, *arguments, body=Body.VALUE, body_bytes_max=DATA_BYTES_MAX, space=space, deferred=deferred,
+        doc=doc, answer=answer,
     )
 
 
@@ -499,17 +490,61 @@ class GroupMachine(Machine):
     NAME = "group"
     OPERATIONS = Operations(
         {
-            Op.JOIN: _value("JOIN", KEY, Number("grace", 0, TTL_MS_MAX), space=Space.NEEDED),
-            Op.LEAVE: Operation("LEAVE", TOKEN, space=Space.FREES),
-            Op.UPDATE: _value("UPDATE", TOKEN, space=Space.TAKES),
-            Op.FORGET: Operation("FORGET", WANTED_KEY, space=Space.FREES),
-            Op.SEND: _value("SEND", WANTED_KEY, deferred=True, space=Space.TAKES),
-            Op.SEND_ANY: _value("SEND_ANY", deferred=True, space=Space.TAKES),
-            Op.RECEIVE: Operation("RECEIVE", TOKEN, deferred=True, by_holder=True, space=Space.NEEDED),
-            Op.ACKNOWLEDGE: _value("ACKNOWLEDGE", TOKEN, Number("message"), space=Space.NEEDED),
+            Op.JOIN: _value(
+                "JOIN", KEY, Number("grace", 0, TTL_MS_MAX), space=Space.NEEDED,
+                doc="`grace` is in ms. Body: metadata",
+                answer="token u64. CONDITION: a living session has that member",
+            ),
+            Op.LEAVE: Operation(
+                "LEAVE", TOKEN, space=Space.FREES,
+                answer="CONDITION: this membership of this session has ended",
+            ),
+            Op.UPDATE: _value(
+                "UPDATE", TOKEN, space=Space.TAKES,
+                doc="Body: metadata",
+                answer="CONDITION: this membership of this session has ended",
+            ),
+            Op.FORGET: Operation(
+                "FORGET", WANTED_KEY, space=Space.FREES,
+                doc="Removes a lost member",
+                answer="CONDITION: it is present, or no member",
+            ),
+            Op.SEND: _value(
+                "SEND", WANTED_KEY, deferred=True, space=Space.TAKES,
+                doc="Body: a message",
+                answer="when the member acknowledges it: `ff`, length u16 and id of the member, reply."
+                " CONDITION: it is no member, or left before",
+            ),
+            Op.SEND_ANY: _value(
+                "SEND_ANY", deferred=True, space=Space.TAKES,
+                doc="Body: a message",
+                answer="as for SEND, from the member that acknowledged it",
+            ),
+            Op.RECEIVE: Operation(
+                "RECEIVE", TOKEN, deferred=True, by_holder=True, space=Space.NEEDED,
+                doc="Waits for the next message",
+                answer="token u64, the message's number u64, and the message. CONDITION: this membership of"
+                " this session has ended",
+            ),
+            Op.ACKNOWLEDGE: _value(
+                "ACKNOWLEDGE", TOKEN, Number("message"), space=Space.NEEDED,
+                doc="Body: a reply",
+                answer="CONDITION: this membership of this session has ended, or the sender no longer waits",
+            ),
         },
-        {QueryOp.GET: Operation("GET", WANTED_KEY), QueryOp.PAGE: PAGE_BY_KEY},
+        {
+            QueryOp.GET: Operation(
+                "GET", WANTED_KEY,
+                answer="the member: revision u64, token u64, session number u64, lost u8, length u16 and id,"
+                " metadata. CONDITION: none",
+            ),
+            QueryOp.PAGE: Operation("PAGE", *PAGE_BY_KEY.arguments, answer="a page of members by id"),
+        },
         level=LEVEL_OF_MORE_TYPES,
+        doc="""
+        A group of clients, not a Raft group. A *token* identifies a membership of the calling session. Ids
+        are encoded keys. Metadata, messages and replies are values of up to 64 KiB.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

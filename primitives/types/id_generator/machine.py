@@ -6,8 +6,9 @@ from typing import Any, Final
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_MORE_TYPES
-from quorate.primitives.replicated.arguments import BAD_ARGS, bad_op, within
-from quorate.primitives.replicated.machine import Context, Machine, Result, View
+from quorate.primitives.replicated.arguments import bad_op
+from quorate.primitives.replicated.checked import CheckedMachine
+from quorate.primitives.replicated.machine import Context, Result, View
 from quorate.primitives.wire.limits import INT_MAX
 from quorate.primitives.wire.operations import Number, Operation, Operations, Space
 from quorate.primitives.wire.records import U64
@@ -17,17 +18,15 @@ BLOCK_MAX: Final = 1 << 32
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     TAKE: Final = 1
-    """``[n]``: takes n ids that follow one another, and answers the first, 8 bytes."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     LAST: Final = 1
-    """``[]``: the highest id that was taken, 8 bytes; 0: none was."""
 
 
 _BAD_OP: Final = bad_op("id generator")
@@ -45,14 +44,21 @@ def raised(row: bytes, by: int) -> bytes:
     return U64.pack(min(INT_MAX, int(U64.unpack(row)[0]) + by))
 
 
-class IdGeneratorMachine(Machine):
+class IdGeneratorMachine(CheckedMachine):
     """The replicated half of :class:`IdGenerator`."""
 
     TYPE = 34
     NAME = "id_generator"
     OPERATIONS = Operations(
-        {Op.TAKE: Operation("TAKE", Number("n", 1, BLOCK_MAX), space=Space.NEEDED)},
-        {QueryOp.LAST: Operation("LAST")},
+        {
+            Op.TAKE: Operation(
+                "TAKE", Number("n", 1, BLOCK_MAX), space=Space.NEEDED,
+                answer="the first of n ids that follow one another, u64",
+            ),
+        },
+        {
+            QueryOp.LAST: Operation("LAST", answer="the highest id that was taken, u64; 0: none"),
+        },
         level=LEVEL_OF_MORE_TYPES,
         once=(),
     )
@@ -66,12 +72,8 @@ class IdGeneratorMachine(Machine):
         if int(U64.unpack(remains)[0]) > _last(ctx):
             ctx.table(0).put(b"", remains)
 
-    def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
+    def execute(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         """Executes TAKE."""
-        if op != Op.TAKE:
-            return _BAD_OP
-        if body or len(args) != 1 or not within(args[0], 1, BLOCK_MAX):
-            return BAD_ARGS
         last = _last(ctx)
         if last + args[0] > INT_MAX:
             return _OVERFLOW

@@ -62,25 +62,14 @@ from quorate.primitives.wire.records import U32, U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     TRANSACT: Final = 1
-    """``[checks, steps, (kind, key, end, number, length)…]``, body: the values one after the other. The first
-    ``checks`` steps are checks; the next ``steps`` run if all hold, and the others if not. Answers a byte, 1
-    if all held, and then for each step that ran the length (4 bytes) and the bytes of its result."""
     COMPACT: Final = 2
-    """``[revision]``: what the entries were before that revision can no longer be read. Changes nothing if an
-    earlier call named a later revision."""
     KEEP: Final = 3
-    """``[ms]``: compacts by itself whatever is older; 0: only COMPACT does."""
     GRANT: Final = 4
-    """``[ttl]``: a new lease; answers its number, 8 bytes. It ends ``ttl`` ms after its last RENEW; 0: with
-    the session."""
     RENEW: Final = 5
-    """``[lease]``. CONDITION: it has ended."""
     REVOKE: Final = 6
-    """``[lease]``: ends it and removes its entries, many of them in slices. Answers ``kv_leases.WHOLE`` or
-    nothing. CONDITION: it has ended."""
 
 
 class Step:
@@ -113,30 +102,16 @@ class Step:
 
 
 class QueryOp:
-    """Queries. An entry has its revision (8 bytes), ``HEAD`` and the value; without contents only
-    the revision. A page of entries may end with a row without any content: there is no such entry, and the
-    next page begins behind that key."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[key, revision]``: the entry at that revision (0: now); CONDITION if there was none."""
     SIZE: Final = 2
-    """``[start, end, revision]``: the number of entries from ``start`` to before ``end`` (empty: no bound), 8
-    bytes. If that are many, the answer has only the first ones, and then the key from which to go on."""
     PAGE: Final = 3
-    """``[after, rows, contents]``: a page of all entries."""
     LEASE: Final = 4
-    """``[lease]``: its time to live and what is left of it in ms, 8 bytes each; 0: it ends with a session.
-    CONDITION: it has ended."""
     LEASES: Final = 5
-    """``[after, rows, contents]``: a page of the leases, whose keys are their numbers, 8 bytes."""
     OLDEST: Final = 6
-    """``[]``: the oldest revision that can be read (0: any), and for how many ms earlier ones are kept (0:
-    until COMPACT), 8 bytes each. Then ``kv_versions.LOST``."""
     LEASE_KEYS: Final = 7
-    """``[lease, after, rows, contents]``: a page of the keys of its entries."""
     RANGE: Final = 32
-    """``[start, end, rows, contents, reverse, revision]``: a page of the entries from ``start`` to before
-    ``end`` (empty: no bound) at that revision (0: now), in order or reversed."""
 
 
 HEAD: Final = struct.Struct(">QQQ")
@@ -469,26 +444,69 @@ class KvMachine(Machine):
                 "TRANSACT", Number("checks", 0, STEPS_MAX), Number("steps", 0, STEPS_MAX),
                 each=(Number("kind", 1, Step.GET), _START, _END, Number("number"), Length(or_none=True)),
                 most=STEPS_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values",
+                answer="a byte, 1 if the checks held; for each step that ran, length u32 and result."
+                " REFUSED: a lease has ended",
             ),
-            Op.COMPACT: Operation("COMPACT", Number("revision", 1), space=Space.FREES),
-            Op.KEEP: Operation("KEEP", Number("ms", 0, TTL_MS_MAX), space=Space.NEEDED),
-            Op.GRANT: Operation("GRANT", Number("ttl", 0, TTL_MS_MAX), space=Space.TAKES),
-            Op.RENEW: Operation("RENEW", _LEASE, space=Space.NEEDED),
-            Op.REVOKE: Operation("REVOKE", _LEASE, space=Space.FREES),
+            Op.COMPACT: Operation(
+                "COMPACT", Number("revision", 1), space=Space.FREES,
+                doc="Earlier revisions can no longer be read. Changes nothing if an earlier call named a"
+                " later revision",
+            ),
+            Op.KEEP: Operation(
+                "KEEP", Number("ms", 0, TTL_MS_MAX), space=Space.NEEDED,
+                doc="Whatever is older is compacted automatically; 0: only by COMPACT",
+            ),
+            Op.GRANT: Operation(
+                "GRANT", Number("ttl", 0, TTL_MS_MAX), space=Space.TAKES,
+                doc="A new lease, which ends `ttl` ms after its last RENEW; 0: with the session",
+                answer="the lease's number, u64",
+            ),
+            Op.RENEW: Operation("RENEW", _LEASE, space=Space.NEEDED, answer="CONDITION: it has ended"),
+            Op.REVOKE: Operation(
+                "REVOKE", _LEASE, space=Space.FREES,
+                doc="Ends the lease and removes its entries",
+                answer="from level 9 on a byte 1 if no entry is left. Otherwise timers may still remove"
+                " some: ask LEASE_KEYS until it has none. CONDITION: it has ended",
+            ),
         },
         {
-            QueryOp.GET: Operation("GET", WANTED_KEY, _REVISION),
-            QueryOp.SIZE: Operation("SIZE", _START, _END, _REVISION),
-            QueryOp.PAGE: PAGE_BY_KEY,
-            QueryOp.LEASE: Operation("LEASE", _LEASE),
-            QueryOp.LEASES: Operation("LEASES", *PAGE_BY_INDEX.arguments),
-            QueryOp.LEASE_KEYS: Operation("LEASE_KEYS", _LEASE, *PAGE_BY_KEY.arguments),
-            QueryOp.OLDEST: Operation("OLDEST"),
+            QueryOp.GET: Operation(
+                "GET", WANTED_KEY, _REVISION,
+                answer="the entry. CONDITION: there is none",
+            ),
+            QueryOp.SIZE: Operation(
+                "SIZE", _START, _END, _REVISION,
+                answer="u64; if a key follows, go on from there, at the same revision",
+            ),
+            QueryOp.PAGE: Operation("PAGE", *PAGE_BY_KEY.arguments, answer="a page of entries"),
+            QueryOp.LEASE: Operation(
+                "LEASE", _LEASE,
+                answer="time to live and time left in ms, u64 each; 0: it ends with a session. CONDITION: it"
+                " has ended",
+            ),
+            QueryOp.LEASES: Operation(
+                "LEASES", *PAGE_BY_INDEX.arguments,
+                answer="a page of leases, whose keys are their numbers, u64",
+            ),
+            QueryOp.LEASE_KEYS: Operation(
+                "LEASE_KEYS", _LEASE, *PAGE_BY_KEY.arguments,
+                answer="a page of the keys of its entries",
+            ),
+            QueryOp.OLDEST: Operation(
+                "OLDEST",
+                answer="the oldest revision that can be read, 0: any; for how many ms earlier ones are kept,"
+                " 0: until COMPACT; u64 each. Then the ranges of revisions that a restore or recovery lost",
+            ),
             QueryOp.RANGE: Operation(
-                "RANGE", _START, _END, _ROWS, Boolean("with contents"), Boolean("reverse"), _REVISION
+                "RANGE", _START, _END, _ROWS, Boolean("with contents"), Boolean("reverse"), _REVISION,
+                answer="a page of entries in order",
             ),
         },
         level=LEVEL_OF_MORE_TYPES,
+        doc="""
+        The protocol describes the [formats](../protocol.md#formats-of-kv) of bodies, answers and events.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -15,21 +15,17 @@ from quorate.primitives.wire.records import U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     COUNT_DOWN: Final = 1
-    """``[n]``: answers the count that is left, 8 bytes."""
     WAIT: Final = 2
-    """``[]``: the reply is deferred until the count is 0."""
     RESET: Final = 3
-    """``[count]``, or ``[]`` for the count that the latch was created with."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     COUNT: Final = 1
-    """``[]``; 8 bytes."""
 
 
 _COUNT: Final = 0
@@ -63,12 +59,25 @@ class LatchMachine(Machine):
     NAME = "latch"
     OPERATIONS = Operations(
         {
-            Op.COUNT_DOWN: Operation("COUNT_DOWN", Number("n", 1), space=Space.FREES),
-            Op.WAIT: Operation("WAIT", deferred=True, space=Space.NEEDED),
-            Op.RESET: Operation("RESET", Number("count"), optional=1, space=Space.NEEDED),
+            Op.COUNT_DOWN: Operation(
+                "COUNT_DOWN", Number("n", 1), space=Space.FREES,
+                answer="the count that is left, u64",
+            ),
+            Op.WAIT: Operation(
+                "WAIT", deferred=True, space=Space.NEEDED,
+                answer="OK when the count is 0. A deferred reply has 12 bytes without meaning",
+            ),
+            Op.RESET: Operation(
+                "RESET", Number("count"), optional=1, space=Space.NEEDED,
+                doc="Without `count`, restores the count that the latch was created with",
+                answer="the count, u64",
+            ),
         },
-        {QueryOp.COUNT: Operation("COUNT")},
-        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
+        {
+            QueryOp.COUNT: Operation("COUNT", answer="u64"),
+        },
+        has_capacity=True,
+        level=LEVEL_OF_MORE_TYPES,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -53,35 +53,22 @@ SLICE_BLOCKS: Final = 10
 
 
 class Op:
-    """Commands. Never renumber: they are in logs. An index below 0 counts from the end."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     INSERT: Final = 1
-    """``[index, length, ...]``, body: the values, which are inserted before the element at ``index``. An
-    index out of range means the nearest end."""
     APPEND: Final = 2
-    """``[length, ...]``, body: the values."""
     SET: Final = 3
-    """``[index]``, body: the value. This and the following answer CONDITION if there is no such element."""
     REMOVE: Final = 4
-    """``[index]`` or ``[index, event_id]``: only if the element has that event id. Answers the value."""
     CLEAR: Final = 5
-    """``[]``."""
 
 
 class QueryOp:
-    """Queries. An element is answered as its event id (10 bytes, which begin with the revision) and value."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[index]``; CONDITION if there is no such element."""
     SIZE: Final = 2
-    """``[]``; 8 bytes."""
     PAGE: Final = 3
-    """``[after, rows, values]``: a page of the elements after the index ``after``, 8 bytes (empty: all); see
-    ``pages``."""
     FIND: Final = 4
-    """``[start]``, body: a value. Searches up to ``FIND_MAX`` elements from ``start`` on. Answers the index
-    (8 bytes) and event id of the first with this value, or only the index where to continue; CONDITION at the
-    end."""
 
 
 INSERTED: Final = 16
@@ -235,24 +222,44 @@ class ListMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.INSERT: Operation(
-                "INSERT", INDEX, each=(Length(),), most=INSERT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+                "INSERT", INDEX, each=(Length(),), most=INSERT_MANY_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values, put before that element. An index out of range means the nearest end",
             ),
             Op.APPEND: Operation(
-                "APPEND", each=(Length(),), most=INSERT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+                "APPEND", each=(Length(),), most=INSERT_MANY_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values",
             ),
-            Op.SET: Operation("SET", INDEX, body=Body.VALUE, space=Space.TAKES),
+            Op.SET: Operation(
+                "SET", INDEX, body=Body.VALUE, space=Space.TAKES,
+                doc="Body: the value",
+                answer="CONDITION: no such element",
+            ),
             Op.REMOVE: Operation(
-                "REMOVE", INDEX, Bytes("mark", ITEM_BYTES, ITEM_BYTES), optional=1, space=Space.FREES
+                "REMOVE", INDEX, Bytes("mark", ITEM_BYTES, ITEM_BYTES), optional=1, space=Space.FREES,
+                doc="With an event id, removes only that element",
+                answer="the value. CONDITION: no such element",
             ),
             Op.CLEAR: CLEAR,
         },
         {
-            QueryOp.GET: Operation("GET", INDEX),
+            QueryOp.GET: Operation("GET", INDEX, answer="event id and value. CONDITION: no such element"),
             QueryOp.SIZE: SIZE,
-            QueryOp.PAGE: PAGE_BY_INDEX,
-            QueryOp.FIND: Operation("FIND", Number("start"), body=Body.VALUE),
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE_BY_INDEX.arguments,
+                doc="`after` is an index u64",
+                answer="a page by index: event id and value",
+            ),
+            QueryOp.FIND: Operation(
+                "FIND", Number("start"), body=Body.VALUE,
+                doc="Searches a limited number of elements from `start` on for the value in the body",
+                answer="index u64 and event id; or an index alone, to go on from. CONDITION: none",
+            ),
         },
         once=(),
+        doc="""
+        An index below 0 counts from the end. An element's *event id*, 10 bytes, identifies it wherever it
+        moves. It begins with the revision.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

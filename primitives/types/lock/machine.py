@@ -30,26 +30,19 @@ from quorate.primitives.wire.records import U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     ACQUIRE: Final = 1
-    """``[]``; answers the token as 8 bytes, deferred if the lock is taken."""
     TRY_ACQUIRE: Final = 2
-    """``[]``; answers the token, or CONDITION if the lock is held or waited for."""
     RELEASE: Final = 3
-    """``[token]``; CONDITION if that grant, of this session, does not hold the lock."""
     ACQUIRE_DELAYED: Final = 4
-    """``[wait, delay in ms]``: like ACQUIRE or, without ``wait``, TRY_ACQUIRE. If the session ends before the
-    release, the lock stays closed for that long."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     HOLDER: Final = 1
-    """``[]``; answers number of session and token, 8 bytes each, or CONDITION if the lock is free."""
     WAITING: Final = 2
-    """``[]``; answers the number of calls that wait, 8 bytes."""
 
 
 TABLES: Final = 4
@@ -307,16 +300,35 @@ class LockMachine(Machine):
     IDLE_MS = LOCK_IDLE_MS
     OPERATIONS = Operations(
         {
-            Op.ACQUIRE: Operation("ACQUIRE", deferred=True, space=Space.NEEDED),
-            Op.TRY_ACQUIRE: Operation("TRY_ACQUIRE", space=Space.NEEDED),
-            Op.RELEASE: Operation("RELEASE", TOKEN, space=Space.FREES),
+            Op.ACQUIRE: Operation(
+                "ACQUIRE", deferred=True, space=Space.NEEDED,
+                answer="the fencing token, u64",
+            ),
+            Op.TRY_ACQUIRE: Operation(
+                "TRY_ACQUIRE", space=Space.NEEDED,
+                answer="as for ACQUIRE. CONDITION: it is held, or others wait",
+            ),
+            Op.RELEASE: Operation(
+                "RELEASE", TOKEN, space=Space.FREES,
+                answer="CONDITION: this grant of this session does not hold the lock",
+            ),
             Op.ACQUIRE_DELAYED: Operation(
                 "ACQUIRE_DELAYED", Boolean("wait"), Number("delay", 1, TTL_MS_MAX), deferred=True,
-                level=LEVEL_OF_LOCK_DELAYS,
-                space=Space.NEEDED,
+                level=LEVEL_OF_LOCK_DELAYS, space=Space.NEEDED,
+                doc="If the session ends before the release, the lock stays closed for `delay` ms",
+                answer="as ACQUIRE, or as TRY_ACQUIRE if `wait` is false",
             ),
         },
-        {QueryOp.HOLDER: Operation("HOLDER"), QueryOp.WAITING: Operation("WAITING")},
+        {
+            QueryOp.HOLDER: Operation(
+                "HOLDER",
+                answer="session number u64 and token u64. CONDITION: it is free",
+            ),
+            QueryOp.WAITING: Operation("WAITING", answer="how many calls wait, u64"),
+        },
+        doc="""
+        Tokens only grow. Whatever a lock protects can refuse a holder with a lower token than it has seen.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

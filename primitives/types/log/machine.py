@@ -44,36 +44,23 @@ SLACK_DIVISOR: Final = 32
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     APPEND: Final = 1
-    """``[length, ...]``, body: the values; answers the first one's index, 8 bytes. The others follow it."""
     TRIM: Final = 2
-    """``[before]``; removes the entries before that index."""
     RETAIN: Final = 3
-    """``[entries, bytes, age_ms]``: what the log keeps at most; 0: no limit."""
     SAVE: Final = 4
-    """``[consumer, next, back]``; sets the index of the next entry that a consumer wants. It does not fall
-    unless ``back`` is true."""
     FORGET: Final = 5
-    """``[consumer]``; CONDITION: there is none."""
 
 
 class QueryOp:
-    """Queries. An entry is answered as the revision of its append, 8 bytes, and its value."""
+    """Queries, described in ``OPERATIONS``."""
 
     INFO: Final = 1
-    """``[]``; answers ``INFO``."""
     PAGE: Final = 2
-    """``[after, rows, values]``: a page of the entries after the index ``after`` (empty: all); see
-    ``pages``."""
     READ: Final = 3
-    """``[from, rows]``; answers the first and the next index, 8 bytes each, and a page of the entries from an
-    index on."""
     POSITION: Final = 4
-    """``[consumer]``; answers the next index that it wants, 8 bytes. CONDITION: there is no such consumer."""
     CONSUMERS: Final = 5
-    """``[after, rows, values]``: a page of the consumers by name, with what POSITION answers."""
 
 
 TRIMMED: Final = 16
@@ -314,26 +301,55 @@ class LogMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.APPEND: Operation(
-                "APPEND", each=(Length(),), least=1, most=APPEND_MAX, body=Body.VALUES, space=Space.TAKES
+                "APPEND", each=(Length(),), least=1, most=APPEND_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values",
+                answer="the first one's index u64; the others follow it",
             ),
-            Op.TRIM: Operation("TRIM", _INDEX, space=Space.FREES),
+            Op.TRIM: Operation(
+                "TRIM", _INDEX, space=Space.FREES,
+                doc="Removes the entries before this index",
+            ),
             Op.RETAIN: Operation(
-                "RETAIN", Number("entries"), Number("bytes"), Number("age", 0, TTL_MS_MAX), space=Space.FREES
+                "RETAIN", Number("entries"), Number("bytes"), Number("age", 0, TTL_MS_MAX), space=Space.FREES,
+                doc="What the log keeps at most; 0: no limit",
             ),
-            Op.SAVE: Operation("SAVE", _CONSUMER, _INDEX, Boolean("back"), space=Space.NEEDED),
-            Op.FORGET: Operation("FORGET", _CONSUMER, space=Space.FREES),
+            Op.SAVE: Operation(
+                "SAVE", _CONSUMER, _INDEX, Boolean("back"), space=Space.NEEDED,
+                doc="The index that a consumer wants next; it falls only if `back` is true",
+            ),
+            Op.FORGET: Operation(
+                "FORGET", _CONSUMER, space=Space.FREES,
+                answer="CONDITION: there is no such consumer",
+            ),
         },
         {
-            QueryOp.INFO: Operation("INFO"),
-            QueryOp.PAGE: PAGE_BY_INDEX,
-            QueryOp.READ: Operation("READ", _INDEX, _ROWS),
-            QueryOp.POSITION: Operation("POSITION", _CONSUMER),
+            QueryOp.INFO: Operation(
+                "INFO",
+                answer="the first and the next index, the bytes of all values, and the limits as in RETAIN:"
+                " u64 each",
+            ),
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE_BY_INDEX.arguments,
+                doc="`after` is an index u64",
+                answer="a page by index: revision u64 and value",
+            ),
+            QueryOp.READ: Operation(
+                "READ", _INDEX, _ROWS,
+                answer="the first and the next index, u64 each; then a page like that of PAGE, from an index"
+                " on",
+            ),
+            QueryOp.POSITION: Operation(
+                "POSITION", _CONSUMER,
+                answer="the index that it wants next, u64. CONDITION: there is no such consumer",
+            ),
             QueryOp.CONSUMERS: Operation(
-                "CONSUMERS", Bytes("after", 0, NAME_BYTES_MAX), _ROWS, Boolean("with contents")
+                "CONSUMERS", Bytes("after", 0, NAME_BYTES_MAX), _ROWS, Boolean("with contents"),
+                answer="a page by name: what POSITION answers",
             ),
         },
         level=LEVEL_OF_MORE_TYPES,
         once=(),
+        doc="The name of a consumer is 1 to 512 bytes of UTF-8, and ages are in milliseconds.",
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

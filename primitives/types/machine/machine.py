@@ -48,18 +48,15 @@ class HookFailed(Exception):
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     CALL: Final = 1
-    """``[machine, version, method]``, body: the arguments as a list. Answers the result, a value. ``version``
-    0 stands for the one that the machine runs."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     ASK: Final = 1
-    """Like CALL, for a method that only reads."""
 
 
 def _version(view: View) -> int:
@@ -223,9 +220,26 @@ class MachineMachine(Machine):
     NAME = "machine"
     IS_COMPARED = True
     OPERATIONS = Operations(
-        {Op.CALL: Operation("CALL", *_ARGUMENTS, body=Body.VALUE, space=Space.TAKES)},
-        {QueryOp.ASK: Operation("ASK", *_ARGUMENTS, body=Body.VALUE)},
-        has_class=True, level=LEVEL_OF_MACHINES,
+        {
+            Op.CALL: Operation(
+                "CALL", *_ARGUMENTS, body=Body.VALUE, space=Space.TAKES,
+                doc="Body: the arguments, a list. `version` 0 stands for the one that the machine runs",
+                answer="the result, a value",
+            ),
+        },
+        {
+            QueryOp.ASK: Operation(
+                "ASK", *_ARGUMENTS, body=Body.VALUE,
+                doc="Like CALL, for a method that only reads",
+                answer="the result, a value",
+            ),
+        },
+        has_class=True,
+        level=LEVEL_OF_MACHINES,
+        doc="""
+        A [machine of the user's own class](../python/own-machines.md). `machine` is the name of its class, or
+        empty; `version` is that of the class that the client knows, or 0.
+        """,
     )
 
     def objection(self, config: bytes) -> str:

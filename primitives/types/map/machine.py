@@ -59,33 +59,18 @@ from quorate.primitives.wire.records import U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     PUT: Final = 1
-    """``[key]`` or ``[key, ttl_ms, flags, revision]``, body: the value. See :class:`Flag`."""
     REMOVE: Final = 2
-    """``[key]`` or ``[key, flags, revision]``, body: with ``IF_VALUE``, the value to compare."""
     COMPARE_AND_SET: Final = 3
-    """``[key, ttl_ms, length]``, body: the old value, of that length, and the new one."""
     INCREMENT: Final = 4
-    """``[key, n]`` or ``[key, n, creates]``; answers the new number's value. CONDITION: the entry's value is
-    no integer or, with the result ``MISSING``, there is none and ``creates`` is false."""
     CLEAR: Final = 5
-    """``[]``."""
     PUT_MANY: Final = 6
-    """``[ttl_ms, key, length, key, length, ...]``, body: the values."""
     LOCK: Final = 7
-    """``[key, wait]``; answers the token, 8 bytes. If the key is locked, the reply is deferred with ``wait``,
-    otherwise CONDITION. The key needs no entry."""
     UNLOCK: Final = 8
-    """``[key, token]``; CONDITION if that grant, of this session, does not hold the lock."""
     SET_TTL: Final = 9
-    """``[key, ttl_ms]``; sets the entry to its own value, with this time to live. CONDITION: there is none.
-    """
     ADD_ONCE: Final = 10
-    """``[key, member, ttl_ms]``; adds 1 to the entry's number unless it has counted this member. Answers one
-    byte, 1 if it did, and the number's value. A ``ttl_ms`` of 0 keeps the expiry. CONDITION: the entry's
-    value is no integer."""
 
 
 class Flag:
@@ -102,25 +87,16 @@ class Flag:
 
 
 class QueryOp:
-    """Queries. An entry is answered as ``entries.HEADER`` and its value."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[key]``; CONDITION if there is none."""
     CONTAINS: Final = 2
-    """``[key]``; CONDITION if there is none."""
     SIZE: Final = 3
-    """``[]``; 8 bytes."""
     PAGE: Final = 4
-    """``[after, rows, values]``: a page of the entries after the key ``after`` (empty: all), in the order of
-    keys, with or without their contents; see ``pages``."""
     GET_MANY: Final = 5
-    """``[key, ...]``; a series of the entries of the first keys; see ``pages``."""
     HOLDER: Final = 6
-    """``[key]``; session number and token of the lock's holder, 8 bytes each, or CONDITION."""
     WAITING: Final = 7
-    """``[key]``; the number of calls that wait for the lock, 8 bytes."""
     TTL: Final = 8
-    """``[key]``; what is left of its time to live, see :func:`entries.left`; CONDITION if there is none."""
 
 
 MISSING: Final = b"\x00"
@@ -335,42 +311,83 @@ class MapMachine(Machine):
                 ),
                 Number("revision", only_with=Flag.IF_REVISION), optional=3, body=Body.VALUE,
                 space=Space.TAKES, replaces=QueryOp.GET,
+                doc="Body: the value",
+                answer="with flag 8 the former entry, or nothing. CONDITION",
             ),
             Op.REMOVE: Operation(
                 "REMOVE", WANTED_KEY, Flags(Flag.IF_REVISION, Flag.IF_VALUE, Flag.PREVIOUS),
                 Number("revision", only_with=Flag.IF_REVISION), optional=2, body=Body.COMPARED,
                 compares=Flag.IF_VALUE, space=Space.FREES,
+                doc="Body: with flag 4 the value to compare",
+                answer="as for PUT. CONDITION: no such entry, or not that one",
             ),
             Op.COMPARE_AND_SET: Operation(
-                "COMPARE_AND_SET", KEY, TTL, Length(), body=Body.OLD_AND_NEW, space=Space.TAKES
+                "COMPARE_AND_SET", KEY, TTL, Length(), body=Body.OLD_AND_NEW, space=Space.TAKES,
+                doc="Body: old value, of that length, and new value",
+                answer="CONDITION: the value is another",
             ),
             Op.INCREMENT: Operation(
                 "INCREMENT", KEY, INTEGER, later=(Boolean("creates"),), later_level=LEVEL_OF_TASK_TOOLS,
                 space=Space.TAKES,
+                answer="the new number, as a value. A missing entry counts 0. CONDITION: the value is no"
+                " integer; with a byte in the answer, there is no entry and `creates` is false",
             ),
             Op.CLEAR: CLEAR,
             Op.PUT_MANY: Operation(
-                "PUT_MANY", TTL, each=(KEY, Length()), most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+                "PUT_MANY", TTL, each=(KEY, Length()), most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values",
             ),
-            Op.LOCK: Operation("LOCK", KEY, Boolean("wait"), deferred=True, space=Space.NEEDED),
-            Op.UNLOCK: Operation("UNLOCK", WANTED_KEY, TOKEN, space=Space.FREES),
-            Op.SET_TTL: Operation("SET_TTL", WANTED_KEY, TTL, space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS),
+            Op.LOCK: Operation(
+                "LOCK", KEY, Boolean("wait"), deferred=True, space=Space.NEEDED,
+                answer="token u64. CONDITION: it is locked, and `wait` is false",
+            ),
+            Op.UNLOCK: Operation(
+                "UNLOCK", WANTED_KEY, TOKEN, space=Space.FREES,
+                answer="CONDITION: this grant of this session does not hold the lock",
+            ),
+            Op.SET_TTL: Operation(
+                "SET_TTL", WANTED_KEY, TTL, space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
+                doc="Sets the entry to its own value",
+                answer="CONDITION: there is none",
+            ),
             Op.ADD_ONCE: Operation(
-                "ADD_ONCE", KEY, Key("member"), TTL, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS
+                "ADD_ONCE", KEY, Key("member"), TTL, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS,
+                doc="Adds 1 unless the entry has counted the member, which is encoded like a key",
+                answer="1 if it is new, else 0, u8; then the number, as a value. CONDITION: the value is no"
+                " integer",
             ),
         },
         {
-            QueryOp.GET: Operation("GET", WANTED_KEY),
-            QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY),
+            QueryOp.GET: Operation("GET", WANTED_KEY, answer="the entry. CONDITION: none"),
+            QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY, answer="CONDITION: none"),
             QueryOp.SIZE: SIZE,
-            QueryOp.PAGE: PAGE_BY_KEY,
-            QueryOp.GET_MANY: Operation("GET_MANY", each=(WANTED_KEY,), least=1, most=PAGE_ROWS_MAX),
-            QueryOp.HOLDER: Operation("HOLDER", WANTED_KEY),
-            QueryOp.WAITING: Operation("WAITING", WANTED_KEY),
-            QueryOp.TTL: Operation("TTL", WANTED_KEY),
+            QueryOp.PAGE: Operation("PAGE", *PAGE_BY_KEY.arguments, answer="a page of entries by key"),
+            QueryOp.GET_MANY: Operation(
+                "GET_MANY", each=(WANTED_KEY,), least=1, most=PAGE_ROWS_MAX,
+                answer="for each key, in order, `length u32 | entry`; length 2³²-1 if there is none. It may"
+                " end early, at 256 KiB: ask again for the rest",
+            ),
+            QueryOp.HOLDER: Operation(
+                "HOLDER", WANTED_KEY,
+                answer="session number u64 and token u64. CONDITION: not locked",
+            ),
+            QueryOp.WAITING: Operation("WAITING", WANTED_KEY, answer="how many calls wait for the lock, u64"),
+            QueryOp.TTL: Operation(
+                "TTL", WANTED_KEY,
+                answer="like `expires` of the entry, but with the time that is left in ms, u64. CONDITION:"
+                " none",
+            ),
         },
         partitioned=True,
         once=(Op.LOCK, Op.UNLOCK),
+        doc="""
+        Flags are added up: 1 (PUT) only if there is no entry, 2 only if the entry's value has the given
+        `revision`, 4 (REMOVE) only if it has the value in the body, 8 answer the former entry, 16 (PUT) the
+        entry goes with the session. 1 and 2 exclude each other. `revision` is 0 without flag 2, `ttl` is 0
+        with flag 16, and REMOVE has a body only with flag 4. INCREMENT keeps the time to live, and so does
+        ADD_ONCE with `ttl` 0. The other writes replace it. An entry keeps its members through INCREMENT and
+        SET_TTL only. A key's lock does not depend on its entry.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

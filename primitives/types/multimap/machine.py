@@ -45,7 +45,6 @@ from quorate.primitives.wire.limits import (
 from quorate.primitives.wire.operations import (
     CLEAR,
     KEY,
-    SIZE,
     Body,
     Boolean,
     Bytes,
@@ -64,37 +63,23 @@ them."""
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     PUT: Final = 1
-    """``[key, length, key, length, ...]``, body: the values. Answers how many were new, 4 bytes."""
     REMOVE: Final = 2
-    """``[key]``, body: the value. CONDITION if the key does not have it."""
     REPLACE: Final = 3
-    """``[key, length, ...]``, body: the values, which take the place of all others; none: the key is removed.
-    Answers how many values the key had, 8 bytes."""
     CLEAR: Final = 4
-    """``[]``."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     VALUES: Final = 1
-    """``[key, after, rows]``: a page of the key's values after the number ``after`` (empty: all), by number;
-    see ``pages``."""
     COUNT: Final = 2
-    """``[key]``; the number of its values, 8 bytes."""
     CONTAINS: Final = 3
-    """``[key]``, body: a value. CONDITION if the key does not have it."""
     SIZE: Final = 4
-    """``[]``; the number of all values, 8 bytes, and that of keys, 8 bytes."""
     PAGE: Final = 5
-    """``[after, rows, values]``: a page of all values after the place ``after`` (empty: all): their places,
-    with the revision, 8 bytes, and the value."""
     KEYS: Final = 6
-    """``[after, rows, counts]``: a page of the keys after ``after`` (empty: all), encoded by :func:`place`,
-    with the number of their values, 8 bytes."""
 
 
 EMPTIED: Final = 16
@@ -351,33 +336,55 @@ class MultimapMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.PUT: Operation(
-                "PUT", each=(KEY, Length()), least=1, most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+                "PUT", each=(KEY, Length()), least=1, most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values",
+                answer="u32: how many are new",
             ),
-            Op.REMOVE: Operation("REMOVE", KEY, body=Body.VALUE, space=Space.FREES),
+            Op.REMOVE: Operation(
+                "REMOVE", KEY, body=Body.VALUE, space=Space.FREES,
+                doc="Body: the value",
+                answer="CONDITION: the key does not have it",
+            ),
             Op.REPLACE: _Replace(
-                "REPLACE", KEY, each=(Length(),), most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+                "REPLACE", KEY, each=(Length(),), most=PUT_MANY_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values, in the place of all others. Without values, the key is removed",
+                answer="u64: how many values the key had",
             ),
             Op.CLEAR: CLEAR,
         },
         {
             QueryOp.VALUES: Operation(
-                "VALUES", KEY, Bytes("after", 8, 8, or_none=True), Number("rows", 1, PAGE_ROWS_MAX)
+                "VALUES", KEY, Bytes("after", 8, 8, or_none=True), Number("rows", 1, PAGE_ROWS_MAX),
+                doc="`after` is a number u64 or empty",
+                answer="a page of the key's values by number",
             ),
-            QueryOp.COUNT: Operation("COUNT", KEY),
-            QueryOp.CONTAINS: Operation("CONTAINS", KEY, body=Body.VALUE),
-            QueryOp.SIZE: SIZE,
+            QueryOp.COUNT: Operation("COUNT", KEY, answer="u64: how many values it has"),
+            QueryOp.CONTAINS: Operation(
+                "CONTAINS", KEY, body=Body.VALUE,
+                doc="Body: a value",
+                answer="CONDITION: the key does not have it",
+            ),
+            QueryOp.SIZE: Operation("SIZE", answer="u64: how many values there are; u64: how many keys"),
             QueryOp.PAGE: Operation(
                 "PAGE", Bytes("after", 0, _PLACE_BYTES_MAX), Number("rows", 1, PAGE_ROWS_MAX),
                 Boolean("with contents"),
+                doc="`after` is a place",
+                answer="a page by place: revision u64 and value",
             ),
             QueryOp.KEYS: Operation(
                 "KEYS", Bytes("after", 0, _PLACE_BYTES_MAX), Number("rows", 1, PAGE_ROWS_MAX),
                 Boolean("with counts"),
+                doc="`after` is a place without number",
+                answer="a page of such places: how many values, u64",
             ),
         },
         partitioned=True,
         level=LEVEL_OF_MORE_TYPES,
         once=(),
+        doc="""
+        A value's *place* is its key, in which `00` is written `00 ff`, then `00 01`, and a number u64 that
+        grows with each value put.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -51,30 +51,21 @@ SLICE_ROWS: Final = 250
 
 
 class Op:
-    """Commands. Never renumber: they are in logs. An element is answered as its index (8 bytes) and value."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     OFFER: Final = 1
-    """``[]``, body: the value. CONDITION if the queue is full."""
     OFFER_MANY: Final = 2
-    """``[length, ...]``, body: the values. CONDITION if there is no room for all."""
     POLL: Final = 3
-    """``[]``; answers the first element, or CONDITION if there is none."""
     TAKE: Final = 4
-    """``[]``; answers the first element; the reply is deferred while there is none."""
     CLEAR: Final = 5
-    """``[]``."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     PEEK: Final = 1
-    """``[]``; the first element, or CONDITION."""
     SIZE: Final = 2
-    """``[]``; 8 bytes."""
     PAGE: Final = 3
-    """``[after, rows, values]``: a page of the elements after the index ``after`` (empty: all): their
-    indexes, with revision and value; see ``pages``."""
 
 
 _STATE_TABLE: Final = 0
@@ -263,15 +254,41 @@ class QueueMachine(Machine):
     NAME = "queue"
     OPERATIONS = Operations(
         {
-            Op.OFFER: Operation("OFFER", body=Body.VALUE, space=Space.TAKES),
-            Op.OFFER_MANY: Operation(
-                "OFFER_MANY", each=(Length(),), most=OFFER_MANY_MAX, body=Body.VALUES, space=Space.TAKES
+            Op.OFFER: Operation(
+                "OFFER", body=Body.VALUE, space=Space.TAKES,
+                doc="Body: the value",
+                answer="CONDITION: the queue is full",
             ),
-            Op.POLL: Operation("POLL", space=Space.FREES),
-            Op.TAKE: Operation("TAKE", deferred=True, space=Space.NEEDED),
+            Op.OFFER_MANY: Operation(
+                "OFFER_MANY", each=(Length(),), most=OFFER_MANY_MAX, body=Body.VALUES, space=Space.TAKES,
+                doc="Body: the values",
+                answer="CONDITION: not all of them fit, and none was added",
+            ),
+            Op.POLL: Operation(
+                "POLL", space=Space.FREES,
+                doc="Removes the first element",
+                answer="index u64 and value. CONDITION: empty",
+            ),
+            Op.TAKE: Operation(
+                "TAKE", deferred=True, space=Space.NEEDED,
+                doc="Like POLL, but waits while the queue is empty",
+                answer="index u64 and value",
+            ),
             Op.CLEAR: CLEAR,
         },
-        {QueryOp.PEEK: Operation("PEEK"), QueryOp.SIZE: SIZE, QueryOp.PAGE: PAGE_BY_INDEX},
+        {
+            QueryOp.PEEK: Operation(
+                "PEEK",
+                doc="Reads the first element",
+                answer="index u64 and value. CONDITION: empty",
+            ),
+            QueryOp.SIZE: SIZE,
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE_BY_INDEX.arguments,
+                doc="`after` is an index u64",
+                answer="a page by index: revision u64 and value",
+            ),
+        },
         has_capacity=True,
         once=(),
     )

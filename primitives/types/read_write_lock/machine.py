@@ -15,25 +15,18 @@ from quorate.primitives.wire.operations import TOKEN, Boolean, Operation, Operat
 
 
 class Op:
-    """Commands. Never renumber: they are in logs. A grant is answered as its token, 8 bytes; the reply is
-    deferred with ``wait``, and otherwise CONDITION if the lock cannot be granted at once."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     READ: Final = 1
-    """``[wait]``."""
     WRITE: Final = 2
-    """``[wait]``."""
     RELEASE: Final = 3
-    """``[token]``; CONDITION if this session does not hold that grant."""
     DOWNGRADE: Final = 4
-    """``[token]``: the grant is one for reading from now on. CONDITION as for RELEASE."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     PAGE: Final = 1
-    """``[after, rows, values]``: a page of the grants after one (empty: all): session and token, with the
-    number of permits, which is :data:`ALL` for the writer; see ``pages``."""
 
 
 ALL: Final = 1 << 32
@@ -51,12 +44,32 @@ class ReadWriteLockMachine(Machine):
     IDLE_MS = LOCK_IDLE_MS
     OPERATIONS = Operations(
         {
-            Op.READ: Operation("READ", _WAIT, deferred=True, space=Space.NEEDED),
-            Op.WRITE: Operation("WRITE", _WAIT, deferred=True, space=Space.NEEDED),
-            Op.RELEASE: Operation("RELEASE", TOKEN, space=Space.FREES),
-            Op.DOWNGRADE: Operation("DOWNGRADE", TOKEN, space=Space.NEEDED),
+            Op.READ: Operation(
+                "READ", _WAIT, deferred=True, space=Space.NEEDED,
+                answer="the fencing token, u64. CONDITION: a session writes or waits, and `wait` is false",
+            ),
+            Op.WRITE: Operation(
+                "WRITE", _WAIT, deferred=True, space=Space.NEEDED,
+                answer="as for READ. CONDITION: it is held, and `wait` is false",
+            ),
+            Op.RELEASE: Operation(
+                "RELEASE", TOKEN, space=Space.FREES,
+                answer="CONDITION: this session does not have that grant",
+            ),
+            Op.DOWNGRADE: Operation(
+                "DOWNGRADE", TOKEN, space=Space.NEEDED,
+                doc="It is a grant for reading from now on",
+                answer="CONDITION: as for RELEASE",
+            ),
         },
-        {QueryOp.PAGE: PAGE},
+        {
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE.arguments,
+                doc="`after` is a key or empty",
+                answer="a page of grants: session number u64 and token u64; u64, 1 for reading and 2³² for"
+                " writing",
+            ),
+        },
         level=LEVEL_OF_MORE_TYPES,
     )
 

@@ -17,27 +17,19 @@ from quorate.primitives.wire.records import U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     ACQUIRE: Final = 1
-    """``[permits]``; answers the token as 8 bytes, deferred while too few permits are free. CONDITION if the
-    semaphore has fewer in all."""
     TRY_ACQUIRE: Final = 2
-    """``[permits]``; answers the token, or CONDITION if too few are free or others wait."""
     RELEASE: Final = 3
-    """``[token]``; CONDITION if this session does not hold that grant."""
     RESIZE: Final = 4
-    """``[permits]``."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     STATE: Final = 1
-    """``[]``; answers the number of all permits, of free ones, and of requests that wait, 8 bytes each."""
     PAGE: Final = 2
-    """``[after, rows, values]``: a page of the grants after one (empty: all): session and token, with the
-    number of permits; see ``pages``."""
 
 
 PERMITS_MAX: Final = INT_MAX // 2
@@ -57,12 +49,34 @@ class SemaphoreMachine(Machine):
     HOLDS_ONLY = True
     OPERATIONS = Operations(
         {
-            Op.ACQUIRE: Operation("ACQUIRE", PERMITS, deferred=True, space=Space.NEEDED),
-            Op.TRY_ACQUIRE: Operation("TRY_ACQUIRE", PERMITS, space=Space.NEEDED),
-            Op.RELEASE: Operation("RELEASE", TOKEN, space=Space.FREES),
-            Op.RESIZE: Operation("RESIZE", PERMITS, space=Space.NEEDED),
+            Op.ACQUIRE: Operation(
+                "ACQUIRE", PERMITS, deferred=True, space=Space.NEEDED,
+                answer="the fencing token, u64. CONDITION: there are fewer in all",
+            ),
+            Op.TRY_ACQUIRE: Operation(
+                "TRY_ACQUIRE", PERMITS, space=Space.NEEDED,
+                answer="as for ACQUIRE. CONDITION: fewer are free, or others wait",
+            ),
+            Op.RELEASE: Operation(
+                "RELEASE", TOKEN, space=Space.FREES,
+                answer="CONDITION: this session does not have that grant",
+            ),
+            Op.RESIZE: Operation(
+                "RESIZE", PERMITS, space=Space.NEEDED,
+                doc="Sets the total number of permits",
+            ),
         },
-        {QueryOp.STATE: Operation("STATE"), QueryOp.PAGE: PAGE},
+        {
+            QueryOp.STATE: Operation(
+                "STATE",
+                answer="all permits, free ones and requests that wait, u64 each",
+            ),
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE.arguments,
+                doc="`after` is a key or empty",
+                answer="a page of grants: session number u64 and token u64; permits u64",
+            ),
+        },
         has_capacity=True,
         level=LEVEL_OF_MORE_TYPES,
     )

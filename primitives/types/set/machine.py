@@ -42,35 +42,22 @@ MANY_MAX: Final = 200
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     ADD: Final = 1
-    """``[element]`` or ``[element, ttl_ms]``; CONDITION if the set had it; its time to live changes all the
-    same."""
     REMOVE: Final = 2
-    """``[element]``; CONDITION if the set did not have it."""
     ADD_ALL: Final = 3
-    """``[ttl_ms, element, ...]``; answers how many were new, 4 bytes."""
     DISCARD_ALL: Final = 4
-    """``[element, ...]``; answers how many the set had, 4 bytes."""
     RETAIN: Final = 5
-    """``[after, upto, element, ...]``: removes all other elements after ``after`` (empty: from the first) up
-    to and including ``upto`` (empty: to the last). The given elements are in order. Answers how many it
-    removed, 4 bytes, and, if it stopped early, the last element it looked at."""
     CLEAR: Final = 6
-    """``[]``."""
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     CONTAINS: Final = 1
-    """``[element]``; CONDITION if the set does not have it."""
     SIZE: Final = 2
-    """``[]``; 8 bytes."""
     PAGE: Final = 3
-    """``[after, rows, values]``: a page of the elements after ``after`` (empty: all), in order, with
-    ``entries.HEADER`` or with nothing; see ``pages``."""
 
 
 _BAD_OP: Final = bad_op("set")
@@ -178,24 +165,43 @@ class SetMachine(Machine):
     OPERATIONS = Operations(
         {
             Op.ADD: Operation(
-                "ADD", _ELEMENT, TTL, optional=1, space=Space.TAKES, replaces=QueryOp.CONTAINS
+                "ADD", _ELEMENT, TTL, optional=1, space=Space.TAKES, replaces=QueryOp.CONTAINS,
+                answer="CONDITION: it was there; it has the new time to live",
             ),
-            Op.REMOVE: Operation("REMOVE", WANTED_KEY, space=Space.FREES),
-            Op.ADD_ALL: Operation("ADD_ALL", TTL, each=(_ELEMENT,), most=MANY_MAX, space=Space.TAKES),
-            Op.DISCARD_ALL: Operation("DISCARD_ALL", each=(WANTED_KEY,), most=MANY_MAX, space=Space.FREES),
+            Op.REMOVE: Operation(
+                "REMOVE", WANTED_KEY, space=Space.FREES,
+                answer="CONDITION: it was not there",
+            ),
+            Op.ADD_ALL: Operation(
+                "ADD_ALL", TTL, each=(_ELEMENT,), most=MANY_MAX, space=Space.TAKES,
+                answer="u32: how many are new",
+            ),
+            Op.DISCARD_ALL: Operation(
+                "DISCARD_ALL", each=(WANTED_KEY,), most=MANY_MAX, space=Space.FREES,
+                answer="u32: how many were there",
+            ),
             Op.RETAIN: Operation(
                 "RETAIN", AFTER_KEY, Bytes("up to", 0, ENCODED_KEY_BYTES_MAX), each=(WANTED_KEY,),
                 most=MANY_MAX, space=Space.FREES,
+                doc="The elements are in order",
+                answer="u32: how many were removed; then the element to go on after, if any",
             ),
             Op.CLEAR: CLEAR,
         },
         {
-            QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY),
+            QueryOp.CONTAINS: Operation("CONTAINS", WANTED_KEY, answer="CONDITION: it is not there"),
             QueryOp.SIZE: SIZE,
-            QueryOp.PAGE: PAGE_BY_KEY,
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE_BY_KEY.arguments,
+                answer="a page of elements; a content is an entry without value",
+            ),
         },
         partitioned=True,
         once=(),
+        doc="""
+        RETAIN removes all elements behind `after` up to and including `up to` that it does not name. Either
+        may be empty: from the first, to the last.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

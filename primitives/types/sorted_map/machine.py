@@ -32,8 +32,21 @@ class SortedMapMachine(MapMachine):
     OPERATIONS = Operations(
         {**MapMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ENTRY, Op.NUMBER: NUMBER},
         {**MapMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
-        partitioned=True, level=LEVEL_OF_MORE_TYPES,
+        partitioned=True,
+        level=LEVEL_OF_MORE_TYPES,
         once=(MapOp.LOCK, MapOp.UNLOCK),
+        doc="""
+        A sorted map has all commands and queries of a [map](#16-map), under the same numbers, and those
+        below.
+
+        A range goes from the key `start` to before `end`. Either may be empty: from the first, to the last. A
+        bound may have one byte more than a key, so a zero byte behind a key is the place after it.
+
+        APPEND makes a key of `prefix`, which is the beginning of an encoded text or bytes, and `number` in 16
+        decimal digits. With number 0 the partition chooses the next one; with flag 16 the entry goes with the
+        session. If the map has several partitions, ask the one that holds the key `prefix` for a NUMBER, and
+        send it to the one that holds the new key.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -21,8 +21,13 @@ class SortedSetMachine(SetMachine):
     OPERATIONS = Operations(
         {**SetMachine.OPERATIONS.commands, Op.POP: POP, Op.APPEND: APPEND_ELEMENT, Op.NUMBER: NUMBER},
         {**SetMachine.OPERATIONS.queries, QueryOp.RANGE: RANGE},
-        partitioned=True, level=LEVEL_OF_MORE_TYPES,
+        partitioned=True,
+        level=LEVEL_OF_MORE_TYPES,
         once=(),
+        doc="""
+        A sorted set has all commands and queries of a [set](#20-set), under the same numbers, and these,
+        which work as those of a [sorted map](#24-sorted_map). Contents are entries without value.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -59,19 +59,12 @@ from quorate.primitives.wire.records import U64
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     CREATE: Final = 1
-    """``[path, flags]``, body: the value; answers the path. CONDITION: it exists; with an answer,
-    ``NO_PARENT`` or ``PARENT_ENDS``."""
     SET: Final = 2
-    """``[path, flags, revision]``, body: the value. CONDITION: no such node, or another revision."""
     REMOVE: Final = 3
-    """``[path, flags, revision]``. CONDITION: no such node, or another revision; with ``HAS_CHILDREN``, it
-    has children. ``RECURSIVE`` removes up to 150 nodes, children first, and answers a byte if there are
-    more."""
     CLEAR: Final = 4
-    """``[]``."""
 
 
 class Flag:
@@ -96,17 +89,12 @@ HAS_CHILDREN: Final = b"\x03"
 
 
 class QueryOp:
-    """Queries, besides ``sorted_entries.QueryOp.RANGE``."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[path]``; an entry, or CONDITION."""
     SIZE: Final = 2
-    """``[]``; the number of nodes, 8 bytes."""
     PAGE: Final = 3
-    """``[after, rows, values]``; a page of all nodes, parents first; see ``pages``."""
     CHILDREN: Final = 4
-    """``[path, after, rows, values]``; a page of the nodes right below ``path``, behind the child ``after``
-    (empty: all)."""
 
 
 DEPTH_MAX: Final = 100
@@ -278,27 +266,47 @@ class TreeMachine(Machine):
             Op.CREATE: Operation(
                 "CREATE", PATH, Flags(Flag.RECURSIVE, Flag.SEQUENTIAL, Flag.SESSION), body=Body.VALUE,
                 space=Space.TAKES,
+                doc="Body: the value",
+                answer="the path. CONDITION: it exists; with `01`, the node above does not; with `02`, a"
+                " node above ends with a session",
             ),
             Op.SET: Operation(
-                "SET", PATH, Flags(Flag.IF_REVISION), _REVISION, body=Body.VALUE, space=Space.TAKES
+                "SET", PATH, Flags(Flag.IF_REVISION), _REVISION, body=Body.VALUE, space=Space.TAKES,
+                doc="Body: the value",
+                answer="CONDITION: no such node, or another revision",
             ),
             Op.REMOVE: Operation(
-                "REMOVE", PATH, Flags(Flag.RECURSIVE, Flag.IF_REVISION), _REVISION, space=Space.FREES
+                "REMOVE", PATH, Flags(Flag.RECURSIVE, Flag.IF_REVISION), _REVISION, space=Space.FREES,
+                doc="With flag 1, removes up to 150 nodes, children first",
+                answer="a byte if nodes are left: ask again. CONDITION: as SET; with `03`, it has children",
             ),
             Op.CLEAR: CLEAR,
         },
         {
-            QueryOp.GET: Operation("GET", PATH),
+            QueryOp.GET: Operation("GET", PATH, answer="the entry. CONDITION: no such node"),
             QueryOp.SIZE: SIZE,
-            QueryOp.PAGE: PAGE_BY_KEY,
+            QueryOp.PAGE: Operation("PAGE", *PAGE_BY_KEY.arguments, answer="a page of nodes, parents first"),
             QueryOp.CHILDREN: Operation(
                 "CHILDREN", NodePath(or_top=True), AFTER_KEY, Number("rows", 1, PAGE_ROWS_MAX),
                 Boolean("with contents"),
+                answer="a page of the nodes right below `path`",
             ),
-            RangeOp.RANGE: RANGE,
+            RangeOp.RANGE: Operation(
+                "RANGE", *RANGE.arguments,
+                doc="Like RANGE of a sorted map",
+                answer="a page of nodes, parents first",
+            ),
         },
         level=LEVEL_OF_MORE_TYPES,
         once=(),
+        doc="""
+        A path is an encoded text: `03`, and each name with a zero byte behind it. `03` alone is the top,
+        which is no node.
+
+        Flags are added up: 1 also creates what is missing above, or removes what is below; 2 only if the
+        value has the given `revision`; 4 adds a new number of 16 digits to the path; 16 the node ends with
+        the session.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -27,15 +27,11 @@ from quorate.primitives.wire.pages import encode_page
 
 
 class Op:
-    """Commands. Never renumber: they are in logs."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     SET: Final = 1
-    """``[]`` or ``[ttl_ms, flags, revision]``, body: the value. See :class:`Flag`."""
     COMPARE_AND_SET: Final = 2
-    """``[ttl_ms, length, or_unset]``, body: the old value, of that length, and the new one. CONDITION if the
-    value is another. With ``or_unset``, an unset value will do, too."""
     UNSET: Final = 3
-    """``[flags, revision]``; CONDITION if there was no value, or it has another revision."""
 
 
 class Flag:
@@ -48,12 +44,10 @@ class Flag:
 
 
 class QueryOp:
-    """Queries."""
+    """Queries, described in ``OPERATIONS``."""
 
     GET: Final = 1
-    """``[]``; ``entries.HEADER`` and the value, or CONDITION if it is unset."""
     PAGE: Final = 2
-    """``[after, rows, values]``: a page with that entry under the empty key, or with nothing."""
 
 
 _BAD_OP: Final = bad_op("value")
@@ -136,18 +130,34 @@ class ValueMachine(Machine):
                 "SET", TTL, Flags(Flag.IF_REVISION, Flag.PREVIOUS),
                 Number("revision", only_with=Flag.IF_REVISION), optional=3, body=Body.VALUE,
                 space=Space.TAKES, replaces=QueryOp.GET,
+                doc="Body: the value",
+                answer="with flag 2 the former entry, or nothing. CONDITION",
             ),
             Op.COMPARE_AND_SET: Operation(
                 "COMPARE_AND_SET", TTL, Length(), Boolean("or if unset"), body=Body.OLD_AND_NEW,
                 space=Space.TAKES,
+                doc="Body: old value, of that length, and new value. `or if unset`: also if there is no"
+                " value",
+                answer="CONDITION: the value is another",
             ),
             Op.UNSET: Operation(
                 "UNSET", Flags(Flag.IF_REVISION, Flag.PREVIOUS),
                 Number("revision", only_with=Flag.IF_REVISION), space=Space.FREES,
+                answer="as SET. CONDITION: it is not set, or another",
             ),
         },
-        {QueryOp.GET: Operation("GET"), QueryOp.PAGE: PAGE_BY_KEY},
+        {
+            QueryOp.GET: Operation("GET", answer="the entry. CONDITION: not set"),
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE_BY_KEY.arguments,
+                answer="a page with the entry under the empty key, or with no row",
+            ),
+        },
         once=(),
+        doc="""
+        Flags: 1 only if the value has the given `revision` (0: only if it is not set), 2 answer the former
+        entry.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

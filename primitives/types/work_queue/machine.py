@@ -90,58 +90,32 @@ SLICE_HELD: Final = 50
 
 
 class Op:
-    """Commands. Never renumber: they are in logs. A task is answered as ``TASK`` and its value."""
+    """Commands, described in ``OPERATIONS``. Never renumber: they are in logs."""
 
     SUBMIT: Final = 1
-    """``[priority, delay_ms, length, ...]``, body: the values; answers the first task's id, 8 bytes. The
-    others follow it."""
     TAKE: Final = 2
-    """``[limit_ms]``; answers the first ready task; the reply is deferred while there is none. The task
-    returns after ``limit_ms`` unless it is 0."""
     COMPLETE: Final = 3
-    """``[id, token]``; removes the task. This and the next three answer CONDITION if the session does not
-    have the task under this token."""
     FAIL: Final = 4
-    """``[id, token, delay_ms]``; the task is ready again after the delay. It is dead if that is null, or if
-    it has no attempts left."""
     RELEASE: Final = 5
-    """``[id, token]``; the task is ready again, as if it had not been taken."""
     EXTEND: Final = 6
-    """``[id, token, limit_ms]``; sets a new time limit, from now."""
     RETRY: Final = 7
-    """``[id]``; a delayed or dead task is ready, with all its attempts. CONDITION: it is neither."""
     REMOVE: Final = 8
-    """``[id]``; removes a task in any state. CONDITION: there is none."""
     CLEAR: Final = 9
-    """``[]``."""
     SUBMIT_EXPIRING: Final = 10
-    """``[priority, delay_ms, ttl_ms, length, ...]``; like SUBMIT. From ``ttl_ms`` after this command on, the
-    tasks are removed instead of waiting."""
     TAKE_MANY: Final = 11
-    """``[limit_ms, most, wait]``; like TAKE, and answers ``SEVERAL`` and a series of 1 to ``most`` tasks.
-    Without ``wait`` it answers CONDITION while there is none."""
     COMPLETE_MANY: Final = 12
-    """``[id, token, id, token, ...]``; answers a byte for each task: 1 if it was completed, else 0."""
     CLEAR_WAITING: Final = 13
-    """``[after, last]``; removes the ready and delayed ones among the next tasks above the id ``after``, up
-    to the id ``last`` (0: the latest). Answers ``CLEARING``."""
     SET_LIMITS: Final = 14
-    """``[rate, per_ms, burst, running]``; see ``work_queue_pace.Pace``. ``running`` may be null."""
 
 
 class QueryOp:
-    """Queries. A task is answered as ``INFO`` and its value."""
+    """Queries, described in ``OPERATIONS``."""
 
     STATS: Final = 1
-    """``[]``; answers ``STATS``."""
     PAGE: Final = 2
-    """``[after, rows, values]``: a page of all tasks after the id ``after`` (empty: all); see ``pages``."""
     DEAD_PAGE: Final = 3
-    """The same of the dead tasks."""
     GET: Final = 4
-    """``[id]``; one task, or CONDITION."""
     LIMITS: Final = 5
-    """``[]``; answers ``work_queue_pace.LIMITS``."""
 
 
 INFO: Final = struct.Struct(">QQIBQQ")
@@ -391,47 +365,113 @@ class WorkQueueMachine(Machine):
             Op.SUBMIT: Operation(
                 "SUBMIT", _PRIORITY, _DELAY, each=(Length(),), least=1, most=SUBMIT_MAX, body=Body.VALUES,
                 space=Space.TAKES,
+                doc="Body: the values",
+                answer="the first task's id u64; the others follow it",
             ),
-            Op.TAKE: Operation("TAKE", _LIMIT, deferred=True, space=Space.NEEDED),
-            Op.COMPLETE: Operation("COMPLETE", _ID, TOKEN, space=Space.FREES),
+            Op.TAKE: Operation(
+                "TAKE", _LIMIT, deferred=True, space=Space.NEEDED,
+                doc="Takes the first ready task, which returns after `limit`; 0: never",
+                answer="id u64, token u64, attempt u32, rank u64 and value",
+            ),
+            Op.COMPLETE: Operation(
+                "COMPLETE", _ID, TOKEN, space=Space.FREES,
+                doc="Removes the task",
+                answer="CONDITION: this session does not have the task under this token",
+            ),
             Op.FAIL: Operation(
-                "FAIL", _ID, TOKEN, Number("delay", 0, TTL_MS_MAX, or_none=True), space=Space.NEEDED
+                "FAIL", _ID, TOKEN, Number("delay", 0, TTL_MS_MAX, or_none=True), space=Space.NEEDED,
+                doc="The task is ready again after `delay`. It is dead if that is null, or if it has no"
+                " attempts left",
+                answer="CONDITION: this session does not have the task under this token",
             ),
-            Op.RELEASE: Operation("RELEASE", _ID, TOKEN, space=Space.NEEDED),
-            Op.EXTEND: Operation("EXTEND", _ID, TOKEN, _LIMIT, space=Space.NEEDED),
-            Op.RETRY: Operation("RETRY", _ID, space=Space.NEEDED),
-            Op.REMOVE: Operation("REMOVE", _ID, space=Space.FREES),
+            Op.RELEASE: Operation(
+                "RELEASE", _ID, TOKEN, space=Space.NEEDED,
+                doc="The task is ready again, as if it had not been taken",
+                answer="CONDITION: this session does not have the task under this token",
+            ),
+            Op.EXTEND: Operation(
+                "EXTEND", _ID, TOKEN, _LIMIT, space=Space.NEEDED,
+                doc="Sets a new time limit, from now; 0: none",
+                answer="CONDITION: this session does not have the task under this token",
+            ),
+            Op.RETRY: Operation(
+                "RETRY", _ID, space=Space.NEEDED,
+                doc="Makes a dead or delayed task ready, with all its attempts",
+                answer="CONDITION: it is neither",
+            ),
+            Op.REMOVE: Operation(
+                "REMOVE", _ID, space=Space.FREES,
+                doc="Removes a task in any state",
+                answer="CONDITION: there is no such task",
+            ),
             Op.CLEAR: CLEAR,
             Op.SUBMIT_EXPIRING: Operation(
                 "SUBMIT_EXPIRING", _PRIORITY, _DELAY, Number("ttl", 1, TTL_MS_MAX), each=(Length(),), least=1,
                 most=SUBMIT_MAX, body=Body.VALUES, space=Space.TAKES, level=LEVEL_OF_TASK_TOOLS,
+                doc="Body: the values. After `ttl`, the tasks are removed instead of waiting",
+                answer="as for SUBMIT",
             ),
             Op.TAKE_MANY: Operation(
                 "TAKE_MANY", _LIMIT, Number("most", 1, MANY_MAX), Boolean("wait"), deferred=True,
                 space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
+                doc="Like TAKE, for 1 to `most` tasks",
+                answer="the byte ff, then for each task `length u32` and what TAKE answers. CONDITION: there"
+                " is none, and `wait` is false",
             ),
             Op.COMPLETE_MANY: Operation(
                 "COMPLETE_MANY", each=(_ID, TOKEN), least=1, most=MANY_MAX, space=Space.FREES,
                 level=LEVEL_OF_TASK_TOOLS,
+                answer="u8 for each: 1 if it was completed, else 0",
             ),
             Op.CLEAR_WAITING: Operation(
-                "CLEAR_WAITING", Number("after"), Number("last"), space=Space.FREES, level=LEVEL_OF_TASK_TOOLS
+                "CLEAR_WAITING", Number("after"), Number("last"), space=Space.FREES,
+                level=LEVEL_OF_TASK_TOOLS,
+                doc="Removes the ready and delayed ones among the next 100 tasks, up to the id `last`; begin"
+                " with 0 and 0. A `last` of 0 is the latest id",
+                answer="how many it removed, and the next `after` and `last`, which are equal at the end:"
+                " u64 each",
             ),
             Op.SET_LIMITS: Operation(
                 "SET_LIMITS", Number("rate", 0, RATE_MAX), Number("per", 1, TTL_MS_MAX),
                 Number("burst", 1, RATE_MAX), Number("running", 0, RATE_MAX, or_none=True),
                 space=Space.NEEDED, level=LEVEL_OF_TASK_TOOLS,
+                doc="`rate` tasks start in `per` ms, `burst` of them together, and `running` are assigned at"
+                " most; 0 and null: no limit",
             ),
         },
         {
-            QueryOp.STATS: Operation("STATS"),
-            QueryOp.PAGE: PAGE_BY_INDEX,
-            QueryOp.DEAD_PAGE: PAGE_BY_INDEX,
-            QueryOp.GET: Operation("GET", _ID),
-            QueryOp.LIMITS: Operation("LIMITS"),
+            QueryOp.STATS: Operation(
+                "STATS",
+                answer="ready, delayed, assigned and dead tasks, waiting workers, tasks submitted and"
+                " completed so far: u64 each",
+            ),
+            QueryOp.PAGE: Operation(
+                "PAGE", *PAGE_BY_INDEX.arguments,
+                doc="`after` is an id u64",
+                answer="a page by id: revision u64, rank u64, attempts u32, state u8, when its timer is due"
+                " u64, session number u64, and value",
+            ),
+            QueryOp.DEAD_PAGE: Operation(
+                "PAGE", *PAGE_BY_INDEX.arguments,
+                doc="`after` is an id u64",
+                answer="as for query 2, of dead tasks only",
+            ),
+            QueryOp.GET: Operation(
+                "GET", _ID,
+                answer="what PAGE has of it. CONDITION: there is no such task",
+            ),
+            QueryOp.LIMITS: Operation(
+                "LIMITS",
+                answer="rate, per and burst, u64 each; running i64, below 0: no limit",
+            ),
         },
-        has_capacity=True, level=LEVEL_OF_MORE_TYPES,
+        has_capacity=True,
+        level=LEVEL_OF_MORE_TYPES,
         once=(),
+        doc="""
+        Delays and limits are in milliseconds. A rank is 2⁶³ − 1 − priority. States are 0 ready, 1 delayed, 2
+        assigned, 3 dead.
+        """,
     )
 
     def apply(self, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:

@@ -80,10 +80,10 @@ def missing(found: PrimitiveType) -> Iterator[str]:
         yield f"the workload: a subclass of Workload in bench/workloads/{name}.py"
     if not isinstance(find(f"quorate.bench.checker.models.{name}", "KIND"), Kind):
         yield f"the checker's model: KIND in bench/checker/models/{name}.py"
-    if f"\n### {number} {name}\n" not in text("docs/protocol.md"):
-        yield f"its operations: a section '### {number or 'TYPE'} {name}' in docs/protocol.md"
-    if f"`client.{name}`" not in text("README.md"):
-        yield f"its documentation: a row with `client.{name}` in the table of primitives in README.md"
+    if f"\n## {number} {name}\n" not in text("docs/reference/operations.generated.md"):
+        yield f"its operations: run {COMMAND}"
+    if f"`client.{name}`" not in text("docs/reference/types.generated.md"):
+        yield f"its documentation: run {COMMAND}"
 
 
 @pytest.mark.parametrize("found", TYPES, ids=[found.name for found in TYPES])

@@ -372,6 +372,16 @@ async def prepared(shop: Shop, kind: str) -> Any:
     return handle
 
 
+def examples(method: Any) -> tuple[Any, ...]:
+    """Arguments for a method that ``ARGUMENTS`` does not list, by their annotations; 1 is a key or value."""
+    by_type = {"str": "a", "bytes": b"a", "bool": True, "Iterable": [1], "Sequence": [1], "Mapping": {"a": 1}}
+    return tuple(
+        by_type.get(str(one.annotation).partition("[")[0], 1)
+        for one in inspect.signature(method).parameters.values()
+        if one.default is one.empty and one.kind <= one.POSITIONAL_OR_KEYWORD
+    )
+
+
 async def called(kind: str, name: str, *, as_step: bool) -> tuple[Any, dict[bytes, bytes]]:
     """The result of a method in a new group, and the rows of the primitive afterwards."""
     shop = Shop(Group())
@@ -385,6 +395,7 @@ async def called(kind: str, name: str, *, as_step: bool) -> tuple[Any, dict[byte
         entry = await owner.entry(*key)
         arguments, options = (*key, "2"), {"revision": entry[2] if kind == "Etcd" else entry.revision}
     method = getattr(owner, name)
+    arguments = arguments or examples(method)
     if hasattr(owner, "_ref") and owner._ref.primitive is None and kind != "Machine":
         await shop.port.spread(owner._ref, (), create=True)
     if as_step:

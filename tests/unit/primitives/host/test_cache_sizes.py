@@ -11,9 +11,9 @@ import pytest
 
 from quorate.bench.names.uses import USES
 from quorate.primitives.host.applier import ApplierLimits
-from quorate.primitives.registry import TYPES
 from quorate.router.client.client import Client
 from quorate.router.client.openers import Openers
+from tests.helpers.core_types import CORE_TYPES
 from tests.helpers.local_group import Group, MemoryRows
 from tests.helpers.local_port import LocalPort
 
@@ -34,8 +34,8 @@ async def use(port: LocalPort, kinds: Iterable[str], numbers: range) -> None:
             await USES[kind](client, f"{kind}-{number}")
 
 
-def test_every_type_is_measured() -> None:
-    assert {one.name for one in TYPES} - USES.keys() == {"machine"}
+def test_every_core_type_is_measured() -> None:
+    assert CORE_TYPES - USES.keys() == {"machine"}
 
 
 @pytest.mark.long("laboratory", but_first=True)

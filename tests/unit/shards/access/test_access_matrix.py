@@ -1,7 +1,8 @@
 """Every operation that clients may send, refused without the right for it and served with it.
 
 The operations come from the descriptions by which nodes check requests, and against which the protocol's page
-is checked. A new one fails here until the tables below say which right it needs.
+is checked. A new one fails here until the tables below say which right it needs. A new type needs no
+row: its commands are tested with the right to write, and its queries with the right to read.
 """
 
 from __future__ import annotations
@@ -161,8 +162,9 @@ def test_the_tables_name_every_operation() -> None:
             assert (set(commands.split()), queries) == (OF_SESSIONS, "")
         elif type_ == Type.CATALOG:
             assert {*commands.split(), *queries.split()} == {*OF_NAMES, "TRANSACT"}
-        else:
+        elif NAMES[type_] in COMMANDS:
             assert (COMMANDS[NAMES[type_]], QUERIES[NAMES[type_]]) == (commands, queries)
+    assert COMMANDS.keys() == QUERIES.keys() <= set(NAMES.values())
     allowed = TRANSITIONS[State.OPEN, Role.CLIENT]
     assert {KIND_NAMES[kind] for kind in allowed} == FRAMES
 
