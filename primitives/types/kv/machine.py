@@ -496,7 +496,8 @@ class KvMachine(Machine):
             QueryOp.OLDEST: Operation(
                 "OLDEST",
                 answer="the oldest revision that can be read, 0: any; for how many ms earlier ones are kept,"
-                " 0: until COMPACT; u64 each. Then the ranges of revisions that a restore or recovery lost",
+                " 0: until COMPACT; u64 each. Then, for each restore or recovery that lost revisions,"
+                " the last one before the gap and the first one after it, u64 each",
             ),
             QueryOp.RANGE: Operation(
                 "RANGE", _START, _END, _ROWS, Boolean("with contents"), Boolean("reverse"), _REVISION,
