@@ -30,13 +30,13 @@ def checks(engine: Engine) -> list[Check]:
     ]
     found = [
         Check("cluster", "" if formed else "the cluster has not formed, or this node has not joined it yet"),
-        Check("store", "the store refuses writes for the moment" if engine.writer.is_stalled else ""),
+        Check("store", "the store is temporarily rejecting writes" if engine.writer.is_stalled else ""),
         Check("groups", _groups_text(leaderless)),
         Check("disk", _DISK_FULL if engine.disk.shortage else "", is_serving=True),
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
     if not engine.ready and not any(check.problem and not check.is_serving for check in found):
-        found.append(Check("replicas", "the node still creates or opens its replicas"))
+        found.append(Check("replicas", "the node is still creating or opening its replicas"))
     else:
         found.append(Check("replicas", ""))
     return found

@@ -93,7 +93,7 @@ def test_the_dashboard_shows_a_cluster_and_its_failures_and_moves_leaders(
         window.run("location.hash = '#/'")
         window.wait_for("3 of 3 nodes answer")
         cluster.kill("n3")
-        window.wait_for("n3 does not answer")
+        window.wait_for("n3 is not responding")
 
         assert window.errors() == []
         assert [url for url in window.requested() if url.startswith("http") and own not in url] == []

@@ -169,7 +169,7 @@ def test_status_tells_which_nodes_run_an_older_release_and_whether_their_replica
     assert done.returncode == 0, done.stderr
     assert done.stdout.startswith("The cluster is healthy: 3 of 3 nodes up")
     assert "n1 runs an older release." in done.stdout
-    assert "does not answer" not in done.stdout
+    assert "not responding" not in done.stdout
 
 
 def test_a_client_written_from_the_protocols_page_counts_once_while_its_leader_is_killed(

@@ -146,7 +146,7 @@ def title(status: Mapping[str, Any]) -> str:
     """The same in a sentence, for a status."""
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = sum(node["connected"] for node in nodes), groups - len(status["led"]["leaderless"])
-    return f"{_TITLES[_worst(status)]}: {up} of {len(nodes)} nodes up, {led} of {groups} groups led."
+    return f"{_TITLES[_worst(status)]}: {up} of {len(nodes)} nodes up, {led} of {groups} groups with a leader."
 
 
 def reasons(status: Mapping[str, Any]) -> list[str]:

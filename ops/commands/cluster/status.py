@@ -145,7 +145,7 @@ def check_leaders(status: Mapping[str, Any]) -> None:
 def check_replicas(status: Mapping[str, Any]) -> None:
     """Raises Failure if a replica is missing, down or behind, or if that is unknown."""
     if "led" not in status:
-        raise Failure("no answer says whether all replicas are up; try again", UNAVAILABLE)
+        raise Failure("could not determine whether all replicas are up; try again", UNAVAILABLE)
     if incomplete := status["led"]["incomplete"]:
         raise Failure(f"a replica is missing, down or behind in group {_named(incomplete)}", UNAVAILABLE)
 

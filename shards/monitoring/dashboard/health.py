@@ -22,12 +22,12 @@ SLOW_MS_MIN: Final = 250
 """Shorter calls do not count, even if the node notes them."""
 SLOW_SECONDS_MIN: Final = 3
 """In how many of those seconds calls were slow. A single pause is no trouble."""
-_BUSY: Final = ("{} has more to do than it can", "`quorate busiest` says what keeps it busy.")
+_BUSY: Final = ("{} is overloaded", "`quorate busiest` shows the source of the load.")
 _SLOW_PARTS: Final = {
     "sync_ms": ("The disk of {} is slow", "`quorate check perf` measures it on that machine."),
     "replication_ms": (
-        "Groups that {} leads wait for their other nodes",
-        "If other leaders do not wait, its own network is slow.",
+        "Groups led by {} are waiting for their followers",
+        "If other leaders are not waiting, this node's network is slow.",
     ),
     "queue_ms": _BUSY, "wait_ms": _BUSY,
 }
@@ -66,7 +66,7 @@ def reasons(
     away = [node["name"] for node in nodes if not node["up"] and node["state"] != "lost"]
     found = [*_about_nodes(own, nodes, away), *_about_groups(groups, leaderless)]
     if circles:
-        subject = "Some sessions wait" if circles == 1 else f"{circles} circles of sessions wait"
+        subject = "Sessions are waiting" if circles == 1 else f"{circles} sets of sessions are waiting"
         found.append(Reason(
             "info", f"{subject} for each other, and nothing has changed for {LASTING_S:.0f} s.",
             "This is a deadlock if a task in each of them holds one lock and waits for the next.", "waiting",
@@ -86,18 +86,18 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
     absent = [node for node in voters if not node["up"]]
     if len(voters) > 2 and 2 * len(absent) >= len(voters):
         found.append(Reason(
-            "bad", f"{own} reaches only {len(nodes) - len(away)} of {len(nodes)} nodes.",
-            "It may be cut off while the others serve: ask another node, too.", "nodes",
+            "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
+            "It may be cut off from a healthy majority: check another node too.", "nodes",
         ))
     if away:
         is_one = len(away) == 1
         known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
         causes = [known[name] for name in away if name in known][:CAUSES_MAX]
         found.append(Reason(
-            "warning", f"{_join(away)} {'does' if is_one else 'do'} not answer.",
+            "warning", f"{_join(away)} {'is' if is_one else 'are'} not responding.",
             "".join(f"{why[0].upper()}{why[1:]}. " for why in causes) +
-            f"Groups with a replica there have {'one copy' if is_one else 'copies'} less. "
-            f"Start {'it' if is_one else 'them'} again, or replace {'it' if is_one else 'them'}.", "nodes",
+            f"Groups with replicas on {'this node' if is_one else 'these nodes'} have fewer copies. "
+            f"Restart or replace {'it' if is_one else 'them'}.", "nodes",
         ))
     older = [node["name"] for node in nodes if node.get("is_older")]
     if older:
@@ -113,14 +113,14 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
             if pair <= up and pair not in pairs:  # Both may tell.
                 pairs.add(pair)
                 found.append(Reason(
-                    "warning", f"{node['name']} and {peer} have no connection, though both are up.",
+                    "warning", f"{node['name']} and {peer} are both up but cannot reach each other.",
                     f"{why[0].upper()}{why[1:]}.", "nodes",
                 ))
         for name, problem in node["problems"]:
             if name == "disk":
                 found.append(Reason(
                     "warning", f"The disk of {node['name']} is full.",
-                    "The node takes no new data until there is space; reads succeed.", "nodes",
+                    "The node rejects new data until space is freed; reads still work.", "nodes",
                 ))
             elif name != "groups":  # Those are listed with the groups.
                 found.append(Reason("warning", f"{node['name']}: {problem}.", "", "nodes"))
@@ -132,7 +132,7 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
             share = 100 * disk["free_bytes"] / disk["size_bytes"]
             found.append(Reason(
                 "warning", f"The disk of {node['name']} has only {share:.0f} % free.",
-                "A node whose disk is full takes no new data.", "nodes",
+                "A node whose disk is full rejects new data.", "nodes",
             ))
         if node["connections"] and node["connections"] > CONNECTIONS_MAX * node["connections_max"]:
             found.append(Reason(
@@ -147,7 +147,7 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
         for one in node.get("differing", ()):
             found.append(Reason(
                 "bad", f"The replicas of group {one['group']} differ: {one['differs']}.",
-                "What a client reads may depend on the node. Repair it as the guide says: "
+                "What a client reads may depend on the node. To repair it, see "
                 "docs/operations.md#repair-a-replica.", "groups",
             ))
     return found
@@ -159,7 +159,7 @@ def _about_groups(groups: Sequence[Mapping[str, Any]], leaderless: Sequence[int]
         one = len(leaderless) == 1
         found.append(Reason(
             "bad", f"{_groups(leaderless)} {'has' if one else 'have'} no leader.",
-            f"Calls to {'it' if one else 'them'} wait.", "groups",
+            f"Calls to {'it' if one else 'them'} are blocked.", "groups",
         ))
     lagging = [group["group"] for group in groups if group["behind"] > LAG_MAX]
     if lagging:
@@ -173,13 +173,13 @@ def _about_changes(cluster: Mapping[str, Any]) -> list[Reason]:
     found = []
     if cluster["paused"]:
         found.append(Reason(
-            "warning", "The balancer is paused.", "Lost replicas are not replaced. `quorate resume` ends it.",
+            "warning", "The balancer is paused.", "Lost replicas are not replaced until `quorate resume`.",
         ))
     if cluster["moves"]:
         count = sum(move["slots"] for move in cluster["moves"])
-        found.append(Reason("info", f"{count:,} slots are on their way to another group.", "", "slots"))
+        found.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
     elif cluster["balancing"] or cluster["slots_left"] or cluster["changing_groups"]:
-        found.append(Reason("info", "The cluster is being balanced.", "", "groups"))
+        found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
     for node in cluster["nodes"]:
         if node["state"] == "leaving":
             found.append(Reason("info", f"{node['name']} is being removed.", "", "nodes"))
@@ -191,8 +191,8 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
     if leaderless:  # Groups without a majority cannot replace replicas.
         return [
             Reason(
-                "warning", f"{node['name']} was given up, but still has replicas of groups.",
-                "If a group has no leader, start the node again with its old directory.", "nodes",
+                "warning", f"{node['name']} is marked as lost, but still has replicas.",
+                "If a group has no leader, restart the node with its old directory.", "nodes",
             ) for node in cluster["nodes"]
             if node["state"] == "lost" and node["replicas"] and not node["connected"]
         ]
@@ -209,7 +209,7 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
     return [
         Reason(
             "warning", f"{node['name']} is lost, and no node has taken its place.",
-            "Groups with a replica there have one copy less. "
+            "Groups with replicas on this node have fewer copies. "
             f"`quorate member replace {node['name']}` prints the command that starts a new one.", "nodes",
         ) for node in lost
     ]
@@ -220,7 +220,7 @@ def _about_settings(settings: Mapping[str, Any]) -> list[Reason]:
     if settings.get("unused_level") is not None:
         found.append(Reason(
             "info", "All nodes run the new release, but the cluster does not use its features yet.",
-            "`quorate cluster upgrade` switches them on. Then no node can go back.",
+            "`quorate cluster upgrade` switches them on. After that, nodes cannot be downgraded.",
         ))
     backup = settings.get("backup")
     if backup and backup["error"] is not None:
@@ -228,14 +228,14 @@ def _about_settings(settings: Mapping[str, Any]) -> list[Reason]:
         why = backup["error"].removeprefix("quorate: ")
         found.append(Reason(
             "warning", f"The last backup failed on {backup['node']}: {why}.",
-            "There is none yet." if saved is None else
-            f"The latest one that succeeded is of {time.strftime('%Y-%m-%d %H:%M', time.gmtime(saved))} UTC.",
+            "No backup has succeeded yet." if saved is None else
+            f"The last successful backup was at {time.strftime('%Y-%m-%d %H:%M', time.gmtime(saved))} UTC.",
         ))
     for namespace, kinds in settings.get("full", {}).items():
         name = f"The namespace {namespace!r}" if namespace else "The default namespace"
         found.append(Reason(
             "warning", f"{name} has reached its quota of {' and '.join(kinds).replace('_', ' ')}.",
-            "Calls that need more are refused. `quorate quota ls` tells more.",
+            "Calls that would exceed it are rejected. See `quorate quota ls` for details.",
         ))
     return found
 

@@ -70,7 +70,7 @@ def test_nodes_of_an_older_release_are_named_and_do_not_count_as_down() -> None:
     found = Overview("n1")
     found.take(0, nodes, {1, 2}, {1: answer((0, "leader", 1))}, None, [], {0: (1, 2, 3)})
     health = {reason["text"]: reason["weight"] for reason in found.sections["health"]}
-    assert health == {"n2 runs an older release.": "info", "n3 does not answer.": "warning"}
+    assert health == {"n2 runs an older release.": "info", "n3 is not responding.": "warning"}
 
 
 def test_after_an_upgrade_of_all_nodes_the_last_step_is_named() -> None:
@@ -93,7 +93,7 @@ def test_status_fails_if_any_group_of_the_cluster_has_no_leader() -> None:
     with pytest.raises(Failure, match="no leader in group 7, 8") as failure:
         check_leaders(status)
     assert failure.value.code == UNAVAILABLE
-    assert title(status).endswith("2 of 5 nodes up, 7 of 9 groups led.")
+    assert title(status).endswith("2 of 5 nodes up, 7 of 9 groups with a leader.")
     check_leaders({**status, "led": {"groups": 9, "leaderless": []}})
 
 
@@ -119,7 +119,7 @@ def test_a_silent_node_is_named_with_the_cause_that_another_one_knows() -> None:
     [(weight, text)] = shown(reasons("n1", nodes, [], [], None, 0))
     assert weight == "warning"
     assert text.startswith(
-        "n2 does not answer. Cannot reach n2 at 10.0.0.2:7500: its certificate has expired. "
+        "n2 is not responding. Cannot reach n2 at 10.0.0.2:7500: its certificate has expired. "
     )
 
 
@@ -128,7 +128,7 @@ def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
         NODE, {**NODE, "name": "n2", "unreachable": {"n3": "cannot reach n3: no answer"}},
         {**NODE, "name": "n3", "unreachable": {"n2": "no answer"}},
     ]
-    text = "n2 and n3 have no connection, though both are up. Cannot reach n3: no answer."
+    text = "n2 and n3 are both up but cannot reach each other. Cannot reach n3: no answer."
     assert shown(reasons("n1", nodes, [], [], None, 0)) == [("warning", text)]
 
 
@@ -178,7 +178,7 @@ def test_a_cluster_with_a_lost_node_is_not_healthy_until_another_takes_its_place
     joined: list[dict[str, Any]] = [*members, {"name": "n4", "state": "active", "replicas": 0}]
     assert not reasons("n1", [NODE], [], [], {**cluster, "nodes": joined}, 0)
     stuck = shown(reasons("n1", [NODE], [], [3], {**cluster, "nodes": joined}, 0))
-    assert [text.split(",")[0] for weight, text in stuck if weight == "warning"] == ["n2 was given up"]
+    assert [text.split(",")[0] for weight, text in stuck if weight == "warning"] == ["n2 is marked as lost"]
 
 
 def test_a_recovered_cluster_of_one_node_asks_for_others() -> None:
@@ -204,7 +204,7 @@ def test_a_node_that_answers_slowly_is_named_with_the_cause() -> None:
     slow += [slow_call(second, "n2", queue_ms=1, sync_ms=2, replication_ms=900) for second in range(4)]
     assert [text.split(". ")[0] for _, text in shown(reasons("n1", [NODE], [], [], None, 0, slow=slow))] == [
         "The disk of n1 is slow: 12 slow calls in the last minute",
-        "Groups that n2 leads wait for their other nodes: 16 slow calls in the last minute",
+        "Groups led by n2 are waiting for their followers: 16 slow calls in the last minute",
     ]
 
 

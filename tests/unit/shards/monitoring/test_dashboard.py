@@ -246,5 +246,5 @@ def test_health_names_the_worst_first() -> None:
     found = reasons("n1", [node, {**node, "name": "n2", "up": False, "disk": None}], groups, [3], None, 0)
     assert [reason.weight for reason in found] == ["bad", "warning", "warning"]
     assert found[0].text == "Group 3 has no leader."
-    assert found[1].text == "n2 does not answer."
+    assert found[1].text == "n2 is not responding."
     assert "only 5 % free" in found[2].text
