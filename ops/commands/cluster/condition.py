@@ -23,7 +23,7 @@ NAME_SHOWN: Final = 32
 CLAIMS_SHOWN: Final = 3
 """Sessions in a cell of a table."""
 _TITLES: Final = {
-    "bad": "Some calls wait or fail", "warning": "The cluster serves, but something needs attention",
+    "bad": "Some calls are blocked or failing", "warning": "The cluster is up, but needs attention",
     "info": "The cluster is healthy", "good": "The cluster is healthy",
 }
 _WORDS: Final = {"bad": "CALLS WAIT", "warning": "AT RISK", "info": "healthy", "good": "healthy"}
@@ -146,7 +146,8 @@ def title(status: Mapping[str, Any]) -> str:
     """The same in a sentence, for a status."""
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = sum(node["connected"] for node in nodes), groups - len(status["led"]["leaderless"])
-    return f"{_TITLES[_worst(status)]}: {up} of {len(nodes)} nodes up, {led} of {groups} groups with a leader."
+    verdict = _TITLES[_worst(status)]
+    return f"{verdict}: {up} of {len(nodes)} nodes up, {led} of {groups} groups with a leader."
 
 
 def reasons(status: Mapping[str, Any]) -> list[str]:

@@ -38,7 +38,7 @@ function health() {
   const led = groups.filter((group) => group.leader !== null).length;
   const worst = reasons[0]?.weight ?? "good";
   const title = {
-    bad: "Some calls wait or fail", warning: "The cluster serves, but something needs attention",
+    bad: "Some calls are blocked or failing", warning: "The cluster is up, but needs attention",
     info: "The cluster is healthy", good: "The cluster is healthy",
   }[worst];
   return h("section", { class: `card health ${worst}` },
