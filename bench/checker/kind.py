@@ -48,6 +48,10 @@ class Kind:
     """Operations whose result is a fencing token."""
     unordered: frozenset[str] = frozenset()
     """Changes whose revision does not tell their order."""
+    plain: frozenset[str] = frozenset()
+    """Operations that only ``plain_model`` knows."""
+    plain_model: Model | None = None
+    """Judges an object if a call on it is ``plain``."""
 
     def place(self, call: Call) -> int | None:
         """The revision of a known change, or the token of a grant: both grow in the order of the changes."""

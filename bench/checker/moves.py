@@ -157,6 +157,23 @@ def revised(change: Callable[[Any], Any], position: int | None) -> Step:
     return step
 
 
+def lists(call: Call, items: Callable[[Any], Iterable[str]]) -> Effect:
+    """The effect of a query that returns the frozen ``items`` of a state's content, in any order."""
+    returned = sorted(frozen_list(call, call.result))
+    return looks(lambda state: sorted(items(state[0])) == returned)
+
+
+def thins(call: Call, keeps: Callable[[Any], bool]) -> Effect:
+    """The effect of a change that removes items from a state's content, and returns how many."""
+    removed = None if call.is_unknown else number(call, call.result)
+
+    def change(held: Any) -> Any:
+        left = type(held)(filter(keeps, held))
+        return left if removed in (None, len(held) - len(left)) else None
+
+    return Effect(revised(change, revision(call)), lazy=False)
+
+
 def wanting(*values: Hashable) -> frozenset[Hashable]:
     """A value for :attr:`Effect.wants`."""
     return frozenset(values)

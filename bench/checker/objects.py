@@ -52,6 +52,9 @@ def is_placed(call: Call) -> bool:
 
 
 def _parts(kind: Kind, name: str, calls: list[Call], placed: list[Call]) -> Iterator[Part]:
+    if kind.plain_model is not None and any(call.op in kind.plain for call in placed):
+        yield Part(kind.name, name, None, placed, kind.plain_model)
+        return
     if kind.key_model is None or any(call.op in kind.whole for call in placed):
         yield Part(kind.name, name, None, placed, kind.model(calls))
         return

@@ -14,10 +14,12 @@ from quorate.bench.checker.moves import (
     Model,
     State,
     freeze,
+    frozen_list,
     looks,
     number,
     revised,
     revision,
+    thins,
     truth,
 )
 from quorate.primitives.wire.codec import encode_key
@@ -48,6 +50,9 @@ class OrderModel(Model):
             case "size":
                 size = number(call, call.result)
                 return looks(lambda state: len(state[0]) == size)
+            case "retain_all":
+                kept = frozen_list(call, call.args[0], "the elements")
+                return thins(call, lambda entry: entry[1] in kept)
             case "clear":
                 return Effect(revised(lambda entries: (), revision(call)), lazy=False)
             case "pop_first" | "pop_last":

@@ -90,6 +90,7 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
     cells: dict[tuple[str, str, str | None], _Cell] = {}
     unjudged = 0
     cleared: dict[tuple[str, str], list[_Change]] = {}
+    opaque = {(call.kind, call.name) for call in calls if _is_opaque(call)}
     for call in calls:
         if call.kind == "watch" or call.outcome == "fail":
             continue
@@ -98,6 +99,9 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
             continue
         is_query = OPERATIONS[call.kind][call.op].is_query
         if is_query and call.is_unknown:
+            continue
+        if (call.kind, call.name) in opaque:
+            unjudged += is_query and call.read != "linearizable"
             continue
         if call.kind in _UNJUDGED or call.op in KINDS[call.kind].whole or _shown(call) is None:
             unjudged += is_query and call.read != "linearizable"
@@ -115,6 +119,14 @@ def check_reads(calls: Sequence[Call]) -> tuple[list[Finding], int]:
         if any(read.read != "linearizable" for read in cell.reads):
             found.append(_judge(cell, initial=freeze(0) if kind == "counter" else ABSENT))
     return found, unjudged
+
+
+def _is_opaque(call: Call) -> bool:
+    """Whether the call keeps this check from following its object key by key."""
+    kind = KINDS.get(call.kind)
+    if kind is None or call.op == "clear":
+        return False
+    return call.op in kind.plain or (call.op in kind.whole and not kind.operations[call.op].is_query)
 
 
 def _change(call: Call, value: str | None, revision: int | None = None) -> _Change:

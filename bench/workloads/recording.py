@@ -167,7 +167,7 @@ class _RecordedHandle:
         if name == "watch" and kind.name in WATCHED:
             return self._watch
         op = _SINGLE.get(name) or _OTHER_NAMES.get(name, name)
-        if op not in kind.operations or op in kind.whole or not iscoroutinefunction(method):
+        if op not in kind.operations or op in kind.whole | kind.plain or not iscoroutinefunction(method):
             return method
 
         def call(*args: Any, read: ReadLevel | None = None, **named: Any) -> Any:

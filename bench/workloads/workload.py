@@ -22,6 +22,9 @@ class Workload:
     IS_RECORDED: ClassVar[bool] = False
     """Whether its calls are recorded for the checker: a recorded workload must change its objects only by
     operations that the checker knows."""
+    IS_DRAWN: ClassVar[bool] = True
+    """Whether a seed may draw it; otherwise a simulation runs it only by name. Each further workload to draw
+    from changes the runs of all seeds."""
 
     def __init__(self, name: str = "") -> None:
         self.name = name

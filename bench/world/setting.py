@@ -57,7 +57,8 @@ class Setting:
         """The settings that the seed draws: any workloads, and faults that they tolerate."""
         random = Seed(number).stream("setting")
         nodes = random.choice((3, 3, 5))
-        workloads = tuple(sorted(random.sample(sorted(WORKLOADS), random.choice((1, 2, 3, 5)))))
+        drawn = sorted(name for name, workload in WORKLOADS.items() if workload.IS_DRAWN)
+        workloads = tuple(sorted(random.sample(drawn, random.choice((1, 2, 3, 5)))))
         faults = set(USUAL) | {"transfer"}
         if random.random() < 0.5 and not TIMED.intersection(workloads):
             faults.add("clock_jump")

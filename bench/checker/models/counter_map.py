@@ -9,18 +9,23 @@ from quorate.bench.checker.calls import Call
 from quorate.bench.checker.kind import Kind, Shape
 from quorate.bench.checker.moves import (
     ABSENT,
+    BadResult,
     Effect,
     Model,
     State,
     States,
     freeze,
+    frozen_list,
+    lists,
     looks,
     number,
     revised,
     revision,
+    thins,
     truth,
     wanting,
 )
+from quorate.bench.checker.plain import by_key
 
 Number = Any
 """A key's number, or ``ABSENT``."""
@@ -53,6 +58,15 @@ class WholeCounterMapModel(Model):
                 return looks(lambda state: returned == (
                     len(state[0]) if counts else sum([held for _, held in state[0]])
                 ))
+            case "items" | "most_common":
+                return _listed(call)
+            case "get_many":
+                keys, found = frozen_list(call, call.args[0], "the keys"), by_key(call, call.result)
+                return looks(lambda state: {key: held for key, held in state[0] if key in keys} == found)
+            case "add_many":
+                return _add_many(call)
+            case "remove_zeros":
+                return thins(call, lambda entry: entry[1] != 0)
             case "clear":
                 return Effect(revised(lambda held: frozenset(), _revision(call)), lazy=False)
         key = freeze(call.args[0])
@@ -70,10 +84,29 @@ class WholeCounterMapModel(Model):
                 held[key] = after
             return tuple(revised(lambda _: frozenset(held.items()), _revision(call))(state))
 
-        return Effect(step)
+        return Effect(step, lazy=False)
 
     def show(self, state: State) -> str:
         return "{" + ", ".join(f"{key}: {held}" for key, held in sorted(state[0])) + "}"
+
+
+def _listed(call: Call) -> Effect:
+    effect = lists(call, lambda held: (f"[{key},{n}]" for key, n in held))
+    if not all(isinstance(row, list) and len(row) == 2 for row in call.result):
+        raise BadResult(call, "its result must be an array of pairs")
+    numbers = [number(call, n) for _, n in call.result]
+    is_in_order = call.op == "items" or numbers == sorted(numbers, reverse=True)
+    return effect if is_in_order else looks(lambda state: False)
+
+
+def _add_many(call: Call) -> Effect:
+    added = {key: number(call, n, "what is added") for key, n in by_key(call, call.args[0]).items()}
+
+    def change(entries: frozenset[tuple[str, int]]) -> frozenset[tuple[str, int]]:
+        held = dict(entries)
+        return frozenset((held | {key: held.get(key, 0) + n for key, n in added.items()}).items())
+
+    return Effect(revised(change, _revision(call)), lazy=False)
 
 
 def _revision(call: Call) -> int | None:
@@ -146,9 +179,16 @@ KIND: Final = Kind(
         "size": Shape(0, 0, True),
         "total": Shape(0, 0, True),
         "clear": Shape(0, 0),
+        "items": Shape(0, 0, True),
+        "most_common": Shape(0, 0, True),
+        "get_many": Shape(1, 1, True),
+        "add_many": Shape(1, 1),
+        "remove_zeros": Shape(0, 0),
     },
     model=lambda calls: WholeCounterMapModel(),
     key_model=NumberModel,
-    whole=frozenset({"size", "total", "clear"}),
+    whole=frozenset({
+        "size", "total", "clear", "items", "most_common", "get_many", "add_many", "remove_zeros",
+    }),
     revisions=frozenset({"set"}),
 )

@@ -6,7 +6,19 @@ from typing import Any, Final
 
 from quorate.bench.checker.calls import Call
 from quorate.bench.checker.kind import Kind, Shape
-from quorate.bench.checker.moves import ABSENT, BadResult, Effect, Model, State, States, freeze, looks, number
+from quorate.bench.checker.moves import (
+    ABSENT,
+    BadResult,
+    Effect,
+    Model,
+    State,
+    States,
+    freeze,
+    frozen_list,
+    looks,
+    number,
+)
+from quorate.bench.checker.plain import ANY, REFUSED, PlainModel
 
 
 class EntryModel(Model):
@@ -43,10 +55,44 @@ def _index(call: Call) -> Any:
     return None if call.is_unknown else number(call, call.result)
 
 
+def _execute(held: dict[str, Any], call: Call) -> Any:
+    """Executes a call on the bounds of a log and the positions of its consumers."""
+    first, end = held.get("first", 0), held.get("end", 0)
+    saved = dict(held.get("saved", ()))
+    result: Any = ANY
+    match call.op, call.args:
+        case "append", _:
+            held["end"], result = end + 1, end
+        case "trim", [before]:
+            held["first"] = max(first, min(end, number(call, before, "the index")))
+        case "size", _:
+            result = end - first
+        case "save", [consumer, index]:
+            saved[freeze(consumer)] = max(saved.get(freeze(consumer), 0), number(call, index, "the index"))
+        case "saved", [consumer]:
+            result = saved.get(freeze(consumer))
+        case "forget", [consumer]:
+            result = saved.pop(freeze(consumer), None) is not None
+        case "consumers", _:
+            pairs = sorted(f"[{consumer},{index}]" for consumer, index in saved.items())
+            result = ANY if sorted(frozen_list(call, call.result)) == pairs else REFUSED
+        case _:
+            raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+    held["saved"] = tuple(sorted(saved.items()))
+    return result
+
+
+_PLAIN: Final = {
+    "trim": Shape(1, 1), "size": Shape(0, 0, True), "save": Shape(2, 2), "saved": Shape(1, 1, True),
+    "forget": Shape(1, 1), "consumers": Shape(0, 0, True),
+}
+
 KIND: Final = Kind(
     name="log",
-    operations={"append": Shape(1, 1), "get": Shape(1, 1, True)},
+    operations={"append": Shape(1, 1), "get": Shape(1, 1, True), **_PLAIN},
     model=lambda calls: EntryModel(),
     key_model=EntryModel,
     key=_index,
+    plain=frozenset(_PLAIN),
+    plain_model=PlainModel(_execute),
 )

@@ -23,6 +23,7 @@ from quorate.bench.checker.moves import (
     number,
     revision,
 )
+from quorate.bench.checker.plain import MAP_OPERATIONS, PlainModel, execute_on_map
 
 Entries = tuple[tuple[str, Cell], ...]
 """(key, cell) of all present keys, in order. A cell's minimum is the last known revision when it changed."""
@@ -192,9 +193,12 @@ KIND: Final = Kind(
         "size": Shape(0, 0, True),
         "items": Shape(0, 0, True),
         "clear": Shape(0, 0),
+        **MAP_OPERATIONS,
     },
     model=WholeMapModel,
     key_model=lambda: CellModel(is_register=False),
     whole=frozenset({"size", "items", "clear"}),
     revisions=frozenset({"put"}),
+    plain=frozenset(MAP_OPERATIONS),
+    plain_model=PlainModel(execute_on_map),
 )

@@ -15,6 +15,7 @@ from quorate.bench.checker.moves import (
     States,
     freeze,
     frozen_list,
+    lists,
     looks,
     number,
     require,
@@ -69,6 +70,10 @@ class WholeMultimapModel(Model):
             case "key_count":
                 count = number(call, call.result)
                 return looks(lambda state: len(state[0]) == count)
+            case "keys":
+                return lists(call, lambda held: (key for key, _ in held))
+            case "items":
+                return lists(call, lambda held: (f"[{key},{one}]" for key, values in held for one in values))
             case "clear":
                 return Effect(revised(lambda held: frozenset(), revision(call)), lazy=False)
         key = freeze(call.args[0])
@@ -165,8 +170,10 @@ KIND: Final = Kind(
         "size": Shape(0, 0, True),
         "key_count": Shape(0, 0, True),
         "clear": Shape(0, 0),
+        "keys": Shape(0, 0, True),
+        "items": Shape(0, 0, True),
     },
     model=lambda calls: WholeMultimapModel(),
     key_model=ValuesModel,
-    whole=frozenset({"size", "key_count", "clear"}),
+    whole=frozenset({"size", "key_count", "clear", "keys", "items"}),
 )

@@ -18,6 +18,7 @@ from quorate.bench.checker.moves import (
     number,
     revised,
     revision,
+    thins,
     truth,
     wanting,
 )
@@ -70,6 +71,9 @@ class WholeSetModel(Model):
             case "elements":
                 returned = frozenset(frozen_list(call, call.result))
                 return Effect(lambda state: (state,) if state[0] == returned else ())
+            case "retain_all":
+                kept = frozen_list(call, call.args[0], "the elements")
+                return thins(call, lambda element: element in kept)
             case "clear":
                 return Effect(revised(lambda held: frozenset(), revision(call)), lazy=False)
         element = freeze(call.args[0])
@@ -100,8 +104,9 @@ KIND: Final = Kind(
         "size": Shape(0, 0, True),
         "elements": Shape(0, 0, True),
         "clear": Shape(0, 0),
+        "retain_all": Shape(1, 1),
     },
     model=lambda calls: WholeSetModel(),
     key_model=ElementModel,
-    whole=frozenset({"size", "elements", "clear"}),
+    whole=frozenset({"size", "elements", "clear", "retain_all"}),
 )

@@ -6,10 +6,15 @@ from typing import Final
 
 from quorate.bench.checker.kind import Kind, Shape
 from quorate.bench.checker.order import CHANGES, QUERIES, OrderModel
+from quorate.bench.checker.plain import MAP_OPERATIONS, PlainModel, execute_on_map
+
+_PLAIN: Final = {**MAP_OPERATIONS, "compare_and_set": Shape(3, 3), "increment": Shape(1, 2)}
 
 KIND: Final = Kind(
     name="sorted_map",
-    operations={**QUERIES, **CHANGES, "get": Shape(1, 1, True), "put": Shape(2, 2)},
+    operations={**QUERIES, **CHANGES, **_PLAIN, "get": Shape(1, 1, True), "put": Shape(2, 2)},
     model=lambda calls: OrderModel(has_values=True),
     revisions=frozenset({"put"}),
+    plain=frozenset(_PLAIN),
+    plain_model=PlainModel(execute_on_map),
 )

@@ -157,7 +157,7 @@ def _steps(call: Call) -> list[list[Any]]:
             raise BadResult(call, "a step must be an array of a kind, a name, an operation and its arguments")
         kind = _KINDS.get(step[0])
         shape = (_LOG if step[0] == "log" else kind.operations if kind else {}).get(step[2])
-        if shape is None or step[2] in _NEED_REVISIONS or (kind is not None and step[2] in kind.whole):
+        if shape is None or step[2] in _NEED_REVISIONS or (kind and step[2] in kind.whole | kind.plain):
             raise BadResult(call, f"{step[0]} {step[2]} cannot be a step")
         if not shape.least <= len(step) - 3 <= shape.most:
             raise BadResult(call, f"the step {step[0]} {step[2]} has a wrong number of arguments")

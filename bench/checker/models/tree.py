@@ -13,6 +13,7 @@ from quorate.bench.checker.moves import (
     Model,
     State,
     freeze,
+    lists,
     looks,
     number,
     revised,
@@ -35,9 +36,13 @@ class TreeModel(Model):
             return looks(lambda state: len(state[0]) == size)
         if call.op == "clear":
             return Effect(revised(lambda nodes: (), revision(call)), lazy=False)
+        if call.op == "nodes":
+            return lists(call, lambda nodes: (f"[{freeze(path)},{value}]" for path, value in nodes))
         path = call.args[0]
         if not isinstance(path, str):
             raise BadResult(call, "its path must be a text")
+        if call.op == "children":
+            return looks(lambda state: _children(state[0], path) == call.result)
         if call.op == "get":
             value = freeze(call.result)
             return looks(lambda state: dict(state[0]).get(path, NULL) == value)
@@ -67,6 +72,11 @@ class TreeModel(Model):
 
     def show(self, state: State) -> str:
         return "{" + ", ".join(f"{path}: {value}" for path, value in state[0]) + "}"
+
+
+def _children(held: Nodes, path: str) -> list[str]:
+    parts = (node.rpartition("/") for node, _ in held)
+    return [name for above, _, name in parts if above == path.rstrip("/")]
 
 
 def _created(held: Nodes, path: str, value: str, recursive: bool) -> Nodes | None:
@@ -108,6 +118,8 @@ KIND: Final = Kind(
         "remove": Shape(1, 2),
         "size": Shape(0, 0, True),
         "clear": Shape(0, 0),
+        "children": Shape(1, 1, True),
+        "nodes": Shape(0, 0, True),
     },
     model=lambda calls: TreeModel(),
     revisions=frozenset({"set", "put"}),

@@ -1,0 +1,153 @@
+"""Each operation of each type is sent by a workload, in a call that the type's checker model judges."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextvars import ContextVar
+from random import Random
+from typing import Any, Final, TypeVar
+
+import trio
+import trio.testing
+from trio._core._run import _r as scheduling
+
+from quorate.bench.checker.check import check
+from quorate.bench.checker.kinds import BY_TYPE
+from quorate.bench.checker.record import Recorder, parse
+from quorate.bench.workloads.catalog import WORKLOADS
+from quorate.bench.workloads.recording import RecordingClient
+from quorate.bench.workloads.runtime import TimeLimit
+from quorate.bench.workloads.workload import Workload
+from quorate.primitives import registry
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.host.requests import OPERATIONS
+from tests.helpers.local_group import Group
+from tests.helpers.local_port import LocalPort
+
+T = TypeVar("T")
+
+CALLERS: Final = 3
+CALLS: Final = 30
+GAPS: Final = {
+    "map": "HOLDER LOCK UNLOCK WAITING",
+    "lock": "ACQUIRE_DELAYED HOLDER WAITING",
+    "value": "PAGE",
+    "election": "ANOINT ATTEND DEMOTE EVICT LEADERSHIP PROMOTE",
+    "work_queue": (
+        "CLEAR CLEAR_WAITING COMPLETE_MANY EXTEND GET LIMITS PAGE REMOVE RETRY SET_LIMITS STATS"
+        " SUBMIT_EXPIRING TAKE_MANY"
+    ),
+    "semaphore": "PAGE",
+    "read_write_lock": "PAGE",
+    "group": "ACKNOWLEDGE FORGET GET PAGE RECEIVE SEND SEND_ANY UPDATE",
+    "sorted_map": "APPEND HOLDER LOCK NUMBER PAGE UNLOCK WAITING",
+    "sorted_set": "APPEND NUMBER PAGE",
+    "barrier": "ENTER LEAVE QUIT WAIT",
+    "id_generator": "LAST",
+    "log": "PAGE RETAIN",
+    "tree": "PAGE",
+    "kv": "COMPACT GRANT KEEP LEASE LEASES LEASE_KEYS OLDEST PAGE RANGE RENEW REVOKE",
+    "etcd": (
+        "ALARM ALARMS AT AT_KEPT COMPACT COUNT COUNT_KEPT GRANT HOLD LEASE LEASES LEASE_KEYS RANGE_KEPT"
+        " READ READ_LARGE RENEW REVOKE STATE TRANSACT_LARGE"
+    ),
+}
+"""Operations that no recorded call sends yet. Add none: give a new operation a workload and a model."""
+_RECORDED_AS: Final[ContextVar[str | None]] = ContextVar("recorded_as", default=None)
+"""The kind of the recorded call that the task is in."""
+
+
+class _Runtime:
+    def __init__(self, seed: int) -> None:
+        self.random = Random(seed)
+
+    def now_ms(self) -> int:
+        return round(trio.current_time() * 1000)
+
+    async def sleep_ms(self, delay_ms: int) -> None:
+        await trio.sleep(delay_ms / 1000)
+
+    async def within(self, limit_ms: int, call: Callable[[], Awaitable[T]]) -> T:
+        with trio.move_on_after(limit_ms / 1000):
+            return await call()
+        raise TimeLimit
+
+    async def together(self, calls: Sequence[Callable[[], Awaitable[None]]]) -> None:
+        async with trio.open_nursery() as nursery:
+            for call in calls:
+                nursery.start_soon(call)
+
+
+class _Client(RecordingClient):
+    async def record(self, kind: str, *args: Any, **more: Any) -> Any:
+        before = _RECORDED_AS.set(kind)
+        try:
+            return await super().record(kind, *args, **more)
+        finally:
+            _RECORDED_AS.reset(before)
+
+
+class _Port(LocalPort):
+    """Notes the operations that recorded calls send, as (type, whether it is a query, number)."""
+
+    def __init__(self, group: Group, sent: set[tuple[int, bool, int]]) -> None:
+        super().__init__(group)
+        self._sent = sent
+
+    async def command(self, ref: Reference, op: int, *args: Any, **more: Any) -> Any:
+        self._note(ref, False, op)
+        return await super().command(ref, op, *args, **more)
+
+    async def query(self, ref: Reference, op: int, *args: Any, **more: Any) -> Any:
+        self._note(ref, True, op)
+        return await super().query(ref, op, *args, **more)
+
+    def _note(self, ref: Reference, is_query: bool, op: int) -> None:
+        if _RECORDED_AS.get() == BY_TYPE[registry.names()[ref.type]].name:
+            self._sent.add((ref.type, is_query, op))
+
+
+async def _run(workload: Workload, sent: set[tuple[int, bool, int]]) -> None:
+    lines: list[str] = []
+    group, recorder = Group(), Recorder(lines.append, lambda: round(trio.current_time() * 1e6))
+
+    async def caller(number: int) -> None:
+        client = _Client("default", _Port(group, sent), recorder, f"c{number}", [workload.name])
+        runtime = _Runtime(number)
+        for _ in range(CALLS):
+            await workload.call(client, runtime)
+            group.settle()
+            await runtime.sleep_ms(runtime.random.randint(1, 20))
+
+    with trio.fail_after(3600):
+        async with trio.open_nursery() as nursery:
+            for number in range(CALLERS):
+                nursery.start_soon(caller, number)
+        group.advance(10_000)  # Ends the delays and time limits of tasks.
+        last = _Client("default", _Port(group, sent), recorder, "last", [workload.name])
+        await workload.finish(last, _Runtime(CALLERS))
+    assert check(parse(lines)).outcome == "valid", workload.NAME
+
+
+def _unjudged(name: str, sent: set[tuple[int, bool, int]]) -> set[str]:
+    type_ = registry.handle(name).TYPE
+    return {
+        operation.name
+        for is_query, operations in ((False, OPERATIONS[type_].commands), (True, OPERATIONS[type_].queries))
+        for op, operation in operations.items()
+        if (type_, is_query, op) not in sent
+    }
+
+
+def test_each_operation_has_a_workload_and_a_model() -> None:
+    sent: set[tuple[int, bool, int]] = set()
+    for workload in WORKLOADS.values():
+        if workload.IS_RECORDED:
+            scheduling.seed(0)  # Which operations are sent must not depend on the seed of the test run.
+            trio.run(_run, workload(), sent, clock=trio.testing.MockClock(autojump_threshold=0))
+    found = {f"{one.name} {op}" for one in registry.TYPES for op in _unjudged(one.name, sent)}
+    known = {f"{name} {op}" for name, ops in GAPS.items() for op in ops.split()}
+    assert found == known, (
+        f"call in bench/workloads and judge in bench/checker/models: {sorted(found - known)};"
+        f" remove from GAPS: {sorted(known - found)}"
+    )
