@@ -121,6 +121,9 @@ generated: install-dev
 	$(BIN)/python -m quorate.router.client.openers_writer
 	$(BIN)/python -m quorate.router.blocking.generator
 	$(BIN)/python docs/tools/api.py
+	$(BIN)/python docs/tools/operations.py
+	$(BIN)/python docs/tools/commands.py
+	$(BIN)/python docs/tools/types_page.py
 	$(BIN)/python -m tests.docs.protocol_vectors
 
 install: $(VENV)/.installed
