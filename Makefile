@@ -120,6 +120,7 @@ lint: install-dev
 generated: install-dev
 	$(BIN)/python -m quorate.router.client.openers_writer
 	$(BIN)/python -m quorate.router.blocking.generator
+	$(BIN)/python -m quorate.router.languages.generator
 	$(BIN)/python docs/tools/api.py
 	$(BIN)/python docs/tools/operations.py
 	$(BIN)/python docs/tools/commands.py

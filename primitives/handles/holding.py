@@ -145,6 +145,28 @@ class Held(Taking):
                 self._release_lease()
         return answer.code == Code.OK
 
+    def abandon(self) -> None:
+        """Sends no release, so it lasts until the lease ends. A task's attempt then counts as lost.
+
+        :meta private:
+        """
+        self._released = True
+
+    def leave_to_session(self) -> None:
+        """Like :meth:`abandon`, and does not let a deletion go on either. For a client that is closing.
+
+        :meta private:
+        """
+        self._released, self._holds_lease = True, False
+
+    @property
+    def is_done(self) -> bool:
+        """Whether the holder has let go for good.
+
+        :meta private:
+        """
+        return not self._holds_lease
+
     async def _release_deleted(self) -> None:
         """Lets the deletion that waits for this grant go on. The grant stays lost."""
         try:

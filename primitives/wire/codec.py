@@ -144,7 +144,7 @@ def unpack(data: bytes) -> list[Any]:
     return items
 
 
-def _decode(data: bytes, tags: dict[int, Any], depth: int) -> Any:
+def _decode(data: bytes, tags: dict[int, Any], depth: int, indefinite: bool = False) -> Any:
     """Decodes the only item in ``data``. Raises ValueError for anything else.
 
     cbor2's ``loads`` does not report trailing bytes. So a sentinel is appended and both are decoded as a
@@ -155,7 +155,7 @@ def _decode(data: bytes, tags: dict[int, Any], depth: int) -> Any:
         if _MARK not in data:
             item, mark = loads(
                 b"\x82" + data + _MARK_ITEM, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth,
-                allow_indefinite=False, allow_duplicate_keys=False,
+                allow_indefinite=indefinite, allow_duplicate_keys=False,
             )
             if mark == _MARK:
                 return item
@@ -163,7 +163,7 @@ def _decode(data: bytes, tags: dict[int, Any], depth: int) -> Any:
             stream = BytesIO(data)
             item = CBORDecoder(
                 stream, tag_hook=_refuse, semantic_decoders=tags, max_depth=depth - 1,
-                allow_indefinite=False, allow_duplicate_keys=False,
+                allow_indefinite=indefinite, allow_duplicate_keys=False,
             ).decode()
             if stream.tell() == len(data):
                 return item
@@ -267,6 +267,16 @@ def decode_value(data: bytes) -> Value:
         except (TypeError, TooLarge) as error:
             raise ValueError(str(error)) from error
     return value
+
+
+def decode_foreign(data: bytes) -> Value:
+    """Decodes CBOR from another language's encoder, which may use indefinite lengths. Raises ValueError.
+    :func:`encode_value` refuses the results that cannot be stored."""
+    if not data:
+        raise ValueError("it is missing; send it as CBOR")
+    if _BYTES_TYPE <= data[0] >> 5 <= _TEXT_TYPE and data[0] & 31 != 31:
+        return decode_value(data)
+    return _decode(data, _VALUE_TAGS, _VALUE_LEVELS_MAX, True)
 
 
 def read_value(data: bytes) -> Value:

@@ -3251,20 +3251,20 @@ class Etcd(Handle):
     def watch(
         self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, previous: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
+        buffer_bytes: int = BUFFER_BYTES, position: Position | None = None, timeout: float | None = None
     ) -> Watch:
         """Watches the changes from now on; see :class:`Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
         first change. Raises Compacted if the history begins later. ``key`` or ``prefix`` limit the events,
-        and ``previous`` adds the entries as they were before.
+        and ``previous`` adds the entries as they were before. ``position`` continues another watch.
 
         Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal, also
         one by a lease that has ended.
         """
         return self._iterate(
             timeout, "watch", key, prefix=prefix, revision=revision, previous=previous, progress=progress,
-            buffer_bytes=buffer_bytes
+            buffer_bytes=buffer_bytes, position=position
         )
 
 

@@ -128,6 +128,8 @@ class ClientDriver(ABC):
         self.soon: Soon | None = None
         """Given if the client is served in its own process, by a task that can also do the pump's work. Only
         the driver for trio uses it."""
+        self.keeps_session = False
+        """Whether closing leaves the session to expire, since another process may still rely on it."""
         self._links: dict[int, Link] = {}
         self._waiting: dict[Call, Any] = {}
         """What waits for each call: a task or a future, or a function if the call has a ``token``."""
@@ -367,6 +369,8 @@ class ClientDriver(ABC):
                     await self._withdraw_all()
                 for guard in tuple(self.guards):  # Other tasks must not go on as if they held their locks.
                     guard.lose()
+                if self.keeps_session:
+                    return
                 while not self.core.end_sessions(self.clock()) and self.core.is_connected:
                     await self._next_poll()
         finally:

@@ -25,10 +25,11 @@ class Peer(NamedTuple):
 class Failure(Exception):
     """Ends a call with a status of gRPC, see :class:`~quorate.router.grpc.status.Status`."""
 
-    def __init__(self, code: int, text: str) -> None:
+    def __init__(self, code: int, text: str, trailers: list[tuple[bytes, bytes]] | None = None) -> None:
         super().__init__(text)
         self.code: Final = code
         self.text: Final = text
+        self.trailers: Final = trailers
 
 
 def failure_in(error: Exception) -> Failure | None:

@@ -40,6 +40,7 @@ from quorate.primitives.types.etcd.wire import EtcdRelation as EtcdRelation
 from quorate.primitives.types.etcd.wire import EtcdTarget as EtcdTarget
 from quorate.primitives.types.etcd.wire import EtcdTransaction as EtcdTransaction
 from quorate.primitives.types.etcd.wire import Refusal
+from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
 
 _ALL: Final = b"\x00"
@@ -306,20 +307,22 @@ class Etcd(WatchedHandle):
     def watch(
         self, key: str | bytes | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, previous: bool = False, progress: bool = False,
-        buffer_bytes: int = BUFFER_BYTES,
+        buffer_bytes: int = BUFFER_BYTES, position: Position | None = None,
     ) -> Watch:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
         first change. Raises Compacted if the history begins later. ``key`` or ``prefix`` limit the events,
-        and ``previous`` adds the entries as they were before.
+        and ``previous`` adds the entries as they were before. ``position`` continues another watch.
 
         Events are ``put`` and ``removed``. The value is an :class:`EtcdEntry`, or None for a removal, also
         one by a lease that has ended."""
+        if revision is not None and position is not None:
+            raise ValueError("a watch begins at a position or at a revision, not both")
         after = None if revision is None else check_revision(revision)
         return self._watch(
             key=None if key is None else _key(key), prefix=None if prefix is None else _bytes(prefix),
-            previous=previous, progress=progress, buffer_bytes=buffer_bytes,
+            previous=previous, progress=progress, buffer_bytes=buffer_bytes, position=position,
             stream=partial(EtcdChanges, self._port, after),
         )
 

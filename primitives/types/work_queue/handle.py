@@ -206,13 +206,6 @@ class Task(Held):
         self._until = until
         return self._had(answer)
 
-    def abandon(self) -> None:
-        """Leaves the task as it is until the session ends. Then the attempt counts as lost, not as failed.
-
-        :meta private:
-        """
-        self._released = True
-
     async def _finish(self, op: int, *more: Any) -> bool:
         self._verdict = (op, [*more])
         try:

@@ -1,0 +1,5 @@
+"""Writes the typed methods of the client."""
+
+
+def files(schema):
+    return {}

@@ -1,0 +1,171 @@
+"""What the handles' signatures do not say: the exceptions to the general rules, and the session's messages.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.router.languages.schema import Field, Message, Method, Service
+
+LEFT_OUT: Final = {
+    "compute": "it takes a function, so each client has its own",
+    "Map.cached": "its entries are in the memory of a Python program",
+    "Election.campaign": "it is `stand` with a block",
+    "Election.resign": "handles have no state here: a term resigns",
+    "WorkQueue.work": "it is a loop of `take`",
+    "Membership.messages": "it is a loop of `receive`",
+    "KvLease.release": "it is `revoke`",
+    "remaining": "the program judges that by its own clock",
+}
+"""Methods that the API lacks, and why."""
+OF_CLIENT: Final = ("reach", "exists", "primitives", "namespaces", "delete_namespace", "transact", "locks")
+DROPPED: Final = frozenset({
+    "default", "reentrant", "buffer_bytes", "take.retry_in", "try_take.retry_in", "take_many.retry_in",
+})
+"""Arguments that only make sense in Python. Without ``default``, a missing result is absent."""
+SPLITS: Final = frozenset({
+    "get_many", "put_many", "add_many", "add_all", "discard_all", "extend", "append_many", "offer_many",
+    "submit_many", "complete_many",
+})
+"""Methods whose list may be divided, since they are not atomic anyway."""
+
+NAMES: Final = {
+    "bool": "bool", "int": "int", "str": "str", "bytes": "bytes", "float": "seconds", "Key": "key",
+    "Value": "value", "codec.Value": "value", "Any": "value", "Position": "position", "str | bytes": "key",
+    "Numbered | int": "int", "Candidate | int": "int", "type | str": "str", "KvLease": "int",
+    "AnyStep": "KvStep", "range": "IdRange",
+}
+"""Python's types, and those of the API. A `KvLease` may outlast the session, so it goes by its number."""
+RETYPED: Final = {
+    "Member.id": "Key", "Reply.id": "Key", "KeyRange.start": "Key | None", "KeyRange.end": "Key | None",
+    "Check.relation": "str", "Page.position": "Position | None",
+    "TransactionResult.results": "list[KvStepResult]", "EtcdResult.results": "list[EtcdStepResult]",
+    "EtcdOutcome.results": "list[EtcdStepResult]", "EtcdTransaction.then": "list[EtcdStep]",
+    "EtcdTransaction.otherwise": "list[EtcdStep]", "Etcd.transact.then": "list[EtcdStep]",
+    "Etcd.transact.otherwise": "list[EtcdStep]", "CounterMap.add_many.counts": "Mapping[Key, int]",
+    "Membership.acknowledge.message": "int", "Client.transact.steps": "Call",
+    "Client.transact.result": "list[Result]",
+}
+"""Fields, arguments and results whose annotations say too little, or more than the API needs."""
+UNIONS: Final = {
+    "KvStep": {"put": "Put", "remove": "Remove", "get": "Get"},
+    "KvStepResult": {"removed": "bool", "entry": "KvEntry", "page": "KvPage"},
+    "EtcdStep": {
+        "put": "EtcdPut", "delete": "EtcdDelete", "range": "EtcdRange", "transaction": "EtcdTransaction",
+    },
+    "EtcdStepResult": {
+        "previous": "EtcdEntry", "deleted": "EtcdDeleted", "page": "EtcdPage", "outcome": "EtcdOutcome",
+    },
+}
+EVENTS: Final = {
+    "CounterMap": ("Key", "int"), "Election": ("", "Leadership"), "Etcd": ("bytes", "EtcdEntry"),
+    "Group": ("Key", "Member"), "List": ("int", "Value"), "Log": ("int", "Value"), "Queue": ("int", "Value"),
+    "Set": ("Key", ""), "SortedSet": ("Key", ""), "Tree": ("str", "Value"), "Value": ("", "Value"),
+    "WorkQueue": ("int", "Value"),
+}
+"""The types of the keys and values of events, where they are not those of a map."""
+DOCS: Final = {
+    "Client": "Calls that concern no single primitive.",
+    "ReadLock": "The side of a read-write lock that many readers hold together.",
+    "WriteLock": "The side of a read-write lock that one writer holds alone.",
+    "Client.transact": (
+        "Makes up to 64 calls at one moment, all of them or none, and returns the result of each. All "
+        "primitives have the same key `together`, or all steps use one primitive without partitions. No step "
+        "may wait for other clients. Each step sees what the earlier ones changed.\n\nFails with NotApplied "
+        "if a step fails, or if its condition does not hold."
+    ),
+    "Kv.grant": (
+        "Returns the number of a new lease, for entries that are removed when it ends. Without `ttl` it lasts"
+        " as long as the session; otherwise it ends `ttl` seconds after its last renewal."
+    ),
+    "Election.stand": (
+        "Waits until this client leads, and returns the term, which it holds until it is released or lost. "
+        "Other clients see `data`. Fails with Deposed if the candidate is evicted."
+    ),
+    "Membership.acknowledge": (
+        "Tells the sender that the message with this number is handled, with a reply of at most 64 KiB. "
+        "Returns false if the sender no longer waits."
+    ),
+}
+"""Comments in place of docstrings that describe Python."""
+ERRORS: Final = {
+    "InvalidArgument": "", "NotFound": "", "Cancelled": "", "Failed": "",
+    "Unauthenticated": "PermissionDenied",
+}
+"""Kinds of errors for which Python has built-in exceptions, or none."""
+
+SESSION: Final = Field("session", "str", doc="From SessionService.Open. Calls that hold nothing need none.")
+UNTIL: Final = "The program may rely on it until its own clock shows this time, in microseconds."
+MESSAGES: Final = (
+    Message("ClientTarget", "target", [SESSION], "The session of a call."),
+    Message("HeldTarget", "target", [
+        SESSION, Field("held", "int", doc="The field `held` of the grant."),
+    ], "Something that the session holds."),
+    Message("ReadLevel", "union", [
+        Field("linearizable", "bool", "optional", doc="It includes every write that was complete before."),
+        Field("sequential", "bool", "optional", doc="It includes everything that this session has seen."),
+        Field("causal", "position", "optional", doc="It includes everything up to this position."),
+        Field("stale", "seconds", "optional", doc="It is at most this old."),
+    ], "How fresh the answer to a read must be. The default is linearizable."),
+    Message("IdRange", "record", [
+        Field("start", "int", doc="The first id."), Field("stop", "int", doc="One more than the last id."),
+    ], "Consecutive ids."),
+    Message("Error", "session", [
+        Field("kind", "str", doc="Such as `SessionLost`."),
+        Field("message", "str", doc="What went wrong, and what to do."),
+        Field("retry", "str", doc=(
+            "`safe`: the call took no effect, and may be repeated. `ambiguous`: it may have taken effect. "
+            "`never`: the same call cannot succeed."
+        )),
+        Field("index", "int", doc=(
+            "NotApplied: the step that failed, from 0. QueueFull: how many values were added. EntriesMissed: "
+            "the first index that is left."
+        )),
+        Field("cause", "Error", "optional", doc="NotApplied: the error of that step, if it has one."),
+    ], "Why a call failed. The trailer `quorate-error-bin` carries it."),
+    Message("Call", "session", [
+        Field("id", "int", doc="In a batch: differs from those of all other calls under way on the stream."),
+        Field("method", "str", doc=(
+            "Such as `/quorate.v1.MapService/Put`. In a batch, an empty one gives up the call with this id."
+        )),
+        Field("request", "bytes", doc="The method's request. Its target needs no session."),
+    ], "A call in a batch, or a step of a transaction. Listings and watches can be neither."),
+    Message("Result", "session", [
+        Field("id", "int", doc="In a batch: that of the call."),
+        Field("response", "bytes", doc="The method's response, unless there is an error."),
+        Field("error", "Error", "optional"),
+    ], "The outcome of a Call."),
+    Message("SessionServiceOpenRequest", "session", [
+        Field("clock", "int", doc="The program's monotonic clock before it sends this, in microseconds."),
+        Field("held", "int", "list", doc=(
+            "The grants that the program still relies on. One that is missing for a timeout is released."
+        )),
+        Field("close", "bool", doc="Ends the session, and releases all that it holds at once."),
+        Field("timeout", "seconds", "optional", doc="In the first ping: 0.5 to 3600. The default is 10."),
+        Field("namespace", "str", "optional", doc="In the first ping: the default of all targets."),
+        Field("name", "str", "optional", doc="In the first ping: the name that operators see."),
+    ], "A ping. Send one every second, and at least ten in each timeout."),
+    Message("SessionServiceOpenResponse", "session", [
+        Field("session", "str", doc="The session's id, for the targets of calls."),
+        Field("clock", "int", doc="That of the latest ping."),
+        Field("until", "int", doc=f"The session. {UNTIL}"),
+        Field("held", "int", "list", doc="The grants that this message is about."),
+        Field("held_until", "int", "list", doc=f"For each of them: {UNTIL} 0: it is lost."),
+        Field("state", "str", doc="The service's link to the cluster: `connected`, `suspended` or `lost`."),
+    ], "A promise. One answers each ping, and one comes unasked when a grant is lost."),
+    Message("SessionServiceBatchRequest", "session", [
+        Field("session", "str", doc="In the first message."), Field("calls", "Call", "list"),
+    ], "Calls to begin or to give up."),
+    Message("SessionServiceBatchResponse", "session", [Field("results", "Result", "list")], "Ended calls."),
+)
+SESSIONS: Final = Service("Session", "", [
+    Method("open", "session", "SessionServiceOpenRequest", "SessionServiceOpenResponse", doc=(
+        "Opens a session, and keeps it for as long as pings arrive. It ends with `close`, or a timeout after "
+        "the last ping. A broken stream releases nothing before then."
+    )),
+    Method("batch", "session", "SessionServiceBatchRequest", "SessionServiceBatchResponse", doc=(
+        "Carries many calls of one session, which costs less than a gRPC call for each. They run "
+        "concurrently. Each gets exactly one result: a call that is given up gets its response after all, or "
+        "the error Cancelled."
+    )),
+], doc="Sessions. Everything that a program holds ends with its session.")

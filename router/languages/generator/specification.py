@@ -1,0 +1,98 @@
+"""Numbers the fields of the schema, and writes it for the service and as Protocol Buffers."""
+
+from __future__ import annotations
+
+import json
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from quorate.router.blocking.generator import Unsupported
+from quorate.router.languages.schema import FILE, PACKAGE, SCALARS, Message, Schema, Service, camel, streams
+
+PROTO: Final = FILE.parent / "proto" / "quorate" / "v1" / "quorate_generated.proto"
+HEAD: Final = f"""\
+// Quorate's primitives over gRPC. docs/languages.md describes sessions, values and errors.
+// Do not edit: `make generated` writes this file from the Python handles.
+syntax = "proto3";
+
+package {PACKAGE};
+
+option java_multiple_files = true;
+"""
+_KINDS: Final = {
+    "taking": (
+        "Send one request, and read one response. To give up, send a second, empty request: the response then"
+        " comes after all, or the call ends as CANCELLED. A gRPC deadline may lose what the call took."
+    ),
+    "pulling": "The first request asks for the first item. Each further, empty one asks for the next.",
+    "watching": "The first response has no event: the watch has begun. Later ones may have only a position.",
+}
+_UNITS: Final = {"key": "CBOR: a text, bytes or an integer.", "value": "CBOR.", "seconds": "In seconds."}
+_LABELS: Final = {"one": "", "optional": "optional ", "list": "repeated ", "dict": "repeated "}
+
+
+def number(schema: Schema, committed: Schema) -> None:
+    """Gives each field its committed number, or the next free one. Raises Unsupported for a change that
+    would break clients."""
+    if lost := sorted(set(_promises(committed)) - set(_promises(schema))):
+        raise Unsupported(
+            f"clients rely on {'; '.join(lost[:5])}. Keep that, or restore {FILE.name} if it is unreleased"
+        )
+    for name, message in schema.messages.items():
+        before = committed.messages.get(name)
+        numbers = {} if before is None else {field.name: field.number for field in before.fields}
+        for field in message.fields:
+            field.number = numbers.setdefault(field.name, max(numbers.values(), default=0) + 1)
+
+
+def _promises(schema: Schema) -> Iterator[str]:
+    for service in schema.services:
+        yield from (f"{service.path(method)} ({method.kind})" for method in service.methods)
+    for message in schema.messages.values():
+        yield from (f"{message.name}.{field.name} ({field.label} {field.type})" for field in message.fields)
+
+
+def files(schema: Schema) -> dict[Path, str]:
+    """The text of each file."""
+    parts = [HEAD, *map(_service, schema.services), *map(_message, schema.messages.values())]
+    bare = json.loads(
+        msgspec.json.encode(schema), object_hook=lambda one: {k: v for k, v in one.items() if k != "doc"}
+    )
+    return {PROTO: "\n".join(parts), FILE: json.dumps(bare).replace('}, {"name', '},\n{"name') + "\n"}
+
+
+def commented(text: str, prefix: str, width: int = 110) -> str:
+    """Lines that begin with ``prefix``, with an empty one between paragraphs."""
+    paragraphs = (
+        textwrap.fill(part, width, initial_indent=prefix, subsequent_indent=prefix, break_on_hyphens=False)
+        for part in text.split("\n\n") if part.strip()
+    )
+    return f"{prefix.rstrip()}\n".join(f"{part}\n" for part in paragraphs)
+
+
+def _service(service: Service) -> str:
+    methods = []
+    for method in service.methods:
+        takes, returns = ("stream " * is_stream for is_stream in streams(method.kind))
+        methods.append(
+            commented(f"{method.doc}\n\n{_KINDS.get(method.kind, '')}", "  // ")
+            + f"  rpc {camel(method.name)}({takes}{method.request}) returns ({returns}{method.response});\n"
+        )
+    return commented(service.doc, "// ") + f"service {service.name}Service {{\n" + "\n".join(methods) + "}\n"
+
+
+def _message(message: Message) -> str:
+    is_union = message.role == "union"
+    body = "".join(
+        commented(f"{field.doc} {_UNITS.get(field.type, '')}".strip(), "  // ")
+        + f"  {'' if is_union else _LABELS[field.label]}{SCALARS.get(field.type, field.type)} {field.name}"
+        + f" = {field.number};\n"
+        for field in message.fields
+    )
+    if is_union:
+        body = f"  oneof kind {{\n{textwrap.indent(body, '  ')}  }}\n"
+    return commented(message.doc, "// ") + f"message {message.name} {{\n{body}}}\n"

@@ -1,0 +1,62 @@
+"""Python's exceptions as the API's errors."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+
+from quorate.primitives.errors import ClientClosed, PermissionDenied, QuorateError, Retry
+from quorate.router.grpc.status import Status
+from quorate.shards.api.messages import SCHEMA, encode
+from quorate.shards.etcd.calls import Failure
+
+EXPECTED: Final = (QuorateError, TypeError, ValueError, LookupError, DecodeError)
+"""What handles and conversions raise. Anything else is a bug."""
+TEXT_CHARS_MAX: Final = 400
+"""Clients of gRPC limit the size of trailers."""
+_STATUS: Final = {
+    "InvalidArgument": Status.INVALID_ARGUMENT, "TooLarge": Status.INVALID_ARGUMENT,
+    "BadPosition": Status.INVALID_ARGUMENT, "NotFound": Status.NOT_FOUND, "Cancelled": Status.CANCELLED,
+    "Unauthenticated": Status.UNAUTHENTICATED, "PermissionDenied": Status.PERMISSION_DENIED,
+    "Unavailable": Status.UNAVAILABLE, "Overloaded": Status.RESOURCE_EXHAUSTED,
+    "OutcomeUnknown": Status.UNKNOWN, "SessionLost": Status.ABORTED, "Compacted": Status.OUT_OF_RANGE,
+    "OverflowRefused": Status.OUT_OF_RANGE, "Unreadable": Status.DATA_LOSS,
+}
+
+
+class Unauthenticated(PermissionDenied):
+    """The caller has shown no valid secret, token or certificate."""
+
+
+def cancelled(*, is_undone: bool) -> dict[str, Any]:
+    """The error of a call that its caller has given up."""
+    retry = Retry.SAFE if is_undone else Retry.AMBIGUOUS
+    return {"kind": "Cancelled", "message": "the caller gave up", "retry": retry}
+
+
+def described(error: BaseException) -> dict[str, Any]:
+    """The fields of an ``Error``."""
+    text = str(error)[:TEXT_CHARS_MAX]
+    if isinstance(error, ClientClosed):  # The call was not sent.
+        return {"kind": "SessionLost", "message": "the session has ended; open another", "retry": Retry.SAFE}
+    if isinstance(error, LookupError):
+        return {"kind": "NotFound", "message": f"not found: {text}", "retry": Retry.NEVER}
+    if not isinstance(error, QuorateError):
+        return {"kind": "InvalidArgument", "message": text, "retry": Retry.NEVER}
+    kind = next((base.__name__ for base in type(error).__mro__ if base.__name__ in SCHEMA.errors), "")
+    index = getattr(error, "index", 0) or getattr(error, "offered", 0) or getattr(error, "first", 0)
+    cause = described(error.__cause__) if kind == "NotApplied" and error.__cause__ else None
+    retry = Retry.AMBIGUOUS if kind == "QueueFull" and index else error.retry
+    return {"kind": kind or "Failed", "message": text, "retry": retry, "index": index, "cause": cause}
+
+
+def failure(error: dict[str, Any]) -> Failure:
+    """How a call of gRPC ends with that error."""
+    kind = error["kind"]
+    status = _STATUS.get(kind) or _STATUS.get(SCHEMA.errors[kind], Status.FAILED_PRECONDITION)
+    return Failure(status, f"{kind}: {error['message']}", [
+        (b"quorate-retry", error["retry"].encode()),
+        (b"quorate-error-bin", b64encode(encode("Error", **error)).rstrip(b"=")),
+    ])

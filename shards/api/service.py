@@ -1,0 +1,215 @@
+"""The methods of ``quorate.v1``, for a port."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
+from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
+from functools import partial
+from typing import Any, Final, Protocol
+
+import trio
+
+from quorate.primitives.errors import ClientClosed, Overloaded, Unavailable
+from quorate.primitives.wire.codec import check_name, check_namespace
+from quorate.router.client.client import Client
+from quorate.shards.api import batches, standard
+from quorate.shards.api.errors import EXPECTED, cancelled, described, failure
+from quorate.shards.api.invoking import METHODS, Invoker, invoker_of
+from quorate.shards.api.messages import class_of
+from quorate.shards.api.sessions import Session
+from quorate.shards.api.watches import watch
+from quorate.shards.etcd.calls import Peer
+from quorate.shards.etcd.methods import Exchange, Pace, Streaming, Unary
+from quorate.shards.process.faults import Contained
+
+OPEN: Final = b"/quorate.v1.SessionService/Open"
+BATCH: Final = b"/quorate.v1.SessionService/Batch"
+TIMEOUT_S: Final = 10.0
+SESSIONS_MAX: Final = 1000
+
+
+class Place(Protocol):
+    """Where the service runs: a proxy, or a node."""
+
+    async def identify(self, peer: Peer) -> Hashable:
+        """Who calls. Raises ``errors.Unauthenticated``, or another error of Quorate."""
+
+    def connect(
+        self, caller: Any, timeout_s: float, namespace: str | None, name: str | None
+    ) -> AbstractAsyncContextManager[Client]:
+        """A client with the rights of that caller."""
+
+    def trouble(self) -> str:
+        """Why programs should go elsewhere, such as a node that is cut off; empty if they need not."""
+
+
+class Service:
+    """All sessions at one place."""
+
+    _nursery: trio.Nursery
+
+    def __init__(self, place: Place, sessions_max: int = SESSIONS_MAX) -> None:
+        self._place: Final = place
+        self._sessions_max: Final = sessions_max
+        self.sessions: Final[dict[Hashable, Session]] = {}
+        """By id; those for calls without a session by a tuple of their caller."""
+        self._opening: Final = trio.Lock()
+        self.unary: Final[dict[bytes, Unary]] = standard.unary(place.trouble)
+        self.streaming: Final[dict[bytes, Streaming]] = standard.streaming(place.trouble) | {
+            OPEN: partial(_reporting, self._open), BATCH: partial(_reporting, self._batch),
+        }
+        for path, (_, method) in METHODS.items():
+            if method.kind == "plain":
+                self.unary[path.encode()] = partial(_reporting, self._answer, path)
+            else:
+                self.streaming[path.encode()] = partial(_reporting, self._stream, path)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Runs the sessions until cancelled. That releases nothing: they expire in the cluster."""
+        async with trio.open_nursery() as self._nursery:
+            task_status.started()
+            await trio.sleep_forever()
+
+    async def unused(self) -> None:
+        """Waits until no program has a session."""
+        while session := next((one for key, one in self.sessions.items() if key == one.id), None):
+            await session.ended.wait()
+
+    # --- Sessions -------------------------------------------------------------------------------------
+
+    async def _start(self, key: Hashable, session: Session) -> Session:
+        """Call it with the lock ``_opening``."""
+        if trouble := self._place.trouble():
+            raise Unavailable(trouble)
+        if len(self.sessions) >= self._sessions_max:
+            raise Overloaded(f"there are already {self._sessions_max} sessions here; close one")
+        started = trio.Event()
+        self._nursery.start_soon(self._keep, key, session, started)
+        await started.wait()
+        if session.ended.is_set():
+            raise Unavailable("the session could not be opened; the service's log says why")
+        return session
+
+    async def _keep(self, key: Hashable, session: Session, started: trio.Event) -> None:
+        def offer() -> None:
+            self.sessions[key] = session
+            started.set()
+
+        try:
+            with Contained("a session of the gRPC API"):
+                await session.run(offer)
+        finally:
+            started.set()
+            if self.sessions.get(key) is session:
+                del self.sessions[key]
+
+    async def _session(self, caller: Hashable, id: str) -> Session:
+        session = self.sessions.get(id or (caller,))
+        if session is not None and not session.is_over and session.caller == caller:
+            return session
+        if id:
+            raise ClientClosed
+        async with self._opening:
+            session = self.sessions.get((caller,))
+            if session is not None and not session.is_over:
+                return session
+            connect = partial(self._place.connect, caller, TIMEOUT_S, None, None)
+            return await self._start((caller,), Session(caller, connect, TIMEOUT_S, None))
+
+    async def _open(self, exchange: Exchange) -> None:
+        caller = await self._place.identify(exchange.peer)
+        parse = class_of("SessionServiceOpenRequest").FromString
+        ping = parse(await _first(exchange))
+        timeout_s = ping.timeout if ping.HasField("timeout") else TIMEOUT_S
+        if not 0.5 <= timeout_s <= 3600:
+            raise ValueError(f"a session's timeout is 0.5 to 3600 seconds, not {timeout_s}")
+        namespace = check_namespace(ping.namespace) if ping.HasField("namespace") else None
+        name = check_name(ping.name) if ping.name else None
+        connect = partial(self._place.connect, caller, timeout_s, namespace, name)
+        session = Session(caller, connect, timeout_s, exchange.send)
+        async with self._opening:
+            await self._start(session.id, session)
+        sound_s = trio.current_time()
+        with session.used():
+            while not ping.close:
+                if not (trouble := self._place.trouble()):
+                    sound_s = trio.current_time()
+                elif trio.current_time() - sound_s >= timeout_s:  # Its leases have run out anyway.
+                    raise Unavailable(trouble)
+                session.ping(ping.clock, ping.held)
+                if (data := await exchange.receive()) is None:
+                    return
+                ping = parse(data)
+        session.close()
+        await session.ended.wait()
+
+    # --- Calls ----------------------------------------------------------------------------------------
+
+    async def _batch(self, exchange: Exchange) -> None:
+        caller = await self._place.identify(exchange.peer)
+        first = batches.Request.FromString(await _first(exchange))
+        session = await self._session(caller, first.session)
+        with session.used():
+            await batches.Batch(session, exchange).serve(first)
+
+    async def _answer(self, path: str, peer: Peer, data: bytes) -> bytes:
+        caller, invoker = await self._place.identify(peer), invoker_of(path)
+        request = invoker.parse(data)
+        session = await self._session(caller, invoker.session_id(request))
+        with session.used():
+            return invoker.response(session, await invoker.call(session, request))
+
+    async def _stream(self, path: str, exchange: Exchange) -> None:
+        caller, invoker = await self._place.identify(exchange.peer), invoker_of(path)
+        request = invoker.parse(await _first(exchange))
+        session = await self._session(caller, invoker.session_id(request))
+        serve = {"taking": _take, "watching": watch}.get(invoker.kind, _list)
+        with session.used():
+            await serve(invoker, session, request, exchange)
+
+
+async def _first(exchange: Exchange) -> bytes:
+    data = await exchange.receive()
+    if data is None:
+        raise ValueError("the call has no request")
+    return data
+
+
+async def _take(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+    """A second request gives up. The program gets the result after all, or CANCELLED after the withdrawal."""
+
+    async def give_up() -> None:
+        if await exchange.receive() is not None:
+            nursery.cancel_scope.cancel()
+
+    response = None
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(give_up)
+        response = invoker.response(session, await invoker.call(session, request))
+        exchange.send(response)
+        nursery.cancel_scope.cancel()
+    if response is None:
+        raise failure(cancelled(is_undone=invoker.is_undone))
+
+
+async def _list(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+    items, pace = invoker.call(session, request), Pace()
+    async with aclosing(items) if isinstance(items, AsyncGenerator) else nullcontext():
+        async for item in items:
+            exchange.send(invoker.response(session, item))
+            await pace.keep(exchange)
+            await exchange.drained()
+            if invoker.kind == "pulling" and await exchange.receive() is None:
+                return
+
+
+async def _reporting(serve: Callable[..., Awaitable[Any]], *arguments: Any) -> Any:
+    try:
+        return await serve(*arguments)
+    except Exception as error:
+        first = error
+        while isinstance(first, ExceptionGroup):
+            first = first.exceptions[0]
+        if isinstance(first, EXPECTED):
+            raise failure(described(first)) from None
+        raise

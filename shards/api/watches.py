@@ -1,0 +1,51 @@
+"""Sends the events of a watch as fast as the program reads them, each with a position to continue from.
+
+One change of an etcd key space can be many events, between which Python has no position. ``POSITION+N`` then
+stands for N events after that position.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.primitives.errors import BadPosition, Unavailable, WatchOverflow
+from quorate.primitives.wire.position import Position
+from quorate.shards.api.invoking import Invoker
+from quorate.shards.api.sessions import Session
+from quorate.shards.etcd.methods import Exchange, Pace
+
+
+async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+    """Serves a watch until it fails. One that has overflowed continues at its position."""
+    handle, options = invoker.open(await session.watcher(), request), invoker.arguments(request)
+    wants_progress = options.pop("progress", False)  # Without it, the position of a quiet watch would age.
+    text, _, number = options.pop("position", "").partition("+")
+    if number and not (text and number.isdecimal()):
+        raise BadPosition("this text is not a position: start without a position")
+    position, sent = Position.parse(text) if text else None, int(number or 0)
+    pace = Pace()
+
+    def send(event: Any) -> None:
+        shown = None if position is None else f"{position}+{sent}" if sent else str(position)
+        exchange.send(invoker.response(session, event, position=shown))
+
+    while True:
+        try:
+            async with handle.watch(**options, position=position, progress=True) as events:
+                position, seen = position or events.position, 0
+                send(None)
+                async for event in events:
+                    is_change = event.kind != "progress"
+                    seen += is_change
+                    if sent and seen <= sent:
+                        continue
+                    if (now := events.position) is not None:
+                        position, seen = now, 0
+                    sent = seen
+                    send(event if is_change or wants_progress else None)
+                    await pace.keep(exchange)
+                    await exchange.drained()
+        except (WatchOverflow, Unavailable) as error:
+            if position is None or type(error) not in (WatchOverflow, Unavailable):
+                raise
+            options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
