@@ -16,7 +16,9 @@ import pytest
 
 QUICK: Final = "quick"
 """The part that ``make test`` runs."""
-LONG: Final = ("releases", "planted-bugs", "kubernetes", "faults", "laboratory", "scenarios", "seeds")
+LONG: Final = (
+    "releases", "planted-bugs", "kubernetes", "faults", "laboratory", "scenarios", "seeds", "languages",
+)
 """The parts that ``make test-long`` runs; docs/testing.md says what each has."""
 DURATIONS: Final = Path(__file__).with_name("durations.json")
 """The seconds that each file takes in each command, if that is more than one."""
