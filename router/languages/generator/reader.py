@@ -64,8 +64,12 @@ def _functions(kind: type) -> dict[str, Function]:
     found: dict[str, Function] = {}
     for base in _bases(kind):
         own = {one.name: one for one in _node(base).body if isinstance(one, Function)}
-        found |= {name: one for name, one in own.items() if name not in found}
+        found |= {name: one for name, one in own.items() if name not in found and not _is_hidden(one)}
     return found
+
+
+def _is_hidden(function: Function) -> bool:
+    return is_private(ast.get_docstring(function))
 
 
 def _parsed(text: str) -> ast.expr:
@@ -123,7 +127,6 @@ class Reader:
             names = {function.name, *(f"{base.__name__}.{function.name}" for base in _bases(kind))}
             if (
                 function.name.startswith("_") or function.decorator_list or names & rules.LEFT_OUT.keys()
-                or is_private(ast.get_docstring(function))
                 or (kind is Client and function.name not in rules.OF_CLIENT)
             ):
                 continue
