@@ -18,7 +18,9 @@ The folders in their order: each one imports only those above it.
 - ``process/``: configuration, log and certificates of the process
 - ``peers/``: connections to other nodes
 - ``monitoring/``: metrics, health checks and the dashboard
-- ``etcd/``: the port for clients of etcd
+- ``serving/``: a port for gRPC
+- ``etcd/``: what it serves to clients of etcd
+- ``api/``: what it serves to programs in other languages
 - ``node/``: connects the engine to network, clock and disk
 - ``offline/``: recovery and restoring, without a running cluster
 """

@@ -66,6 +66,7 @@ _SECURITY: Final = {
 _TOOLS: Final = {
     "context": ("context:app", "Names for clusters: add, list, use, remove."),
     "completion": ("completion:app", "Complete commands, options and names in bash, zsh and fish."),
+    "proxy": ("proxy:proxy", "Serve all primitives over gRPC, to programs on this computer."),
     "check": ("check:app", "Check a computer, a stopped node's data, or a recorded history."),
     "simulate": ("simulate:simulate", "Run simulated clusters under random, repeatable faults."),
     "bench": ("bench:app", "Measure Quorate and other systems, and compare the results."),

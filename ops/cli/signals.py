@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import signal
-from collections.abc import AsyncIterator, Iterator
-from contextlib import contextmanager
+import sys
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Final
 
 import trio
@@ -42,6 +44,15 @@ def received(*numbers: signal.Signals) -> Iterator[AsyncIterator[int]]:
 async def _none() -> AsyncIterator[int]:
     await trio.sleep_forever()
     yield 0
+
+
+async def end_of_input(ended: Callable[[], object]) -> None:
+    """Calls ``ended`` when standard input ends, by which a parent says that it is gone. Reads in a thread,
+    because trio cannot wait for every kind of standard input, such as a file."""
+    with suppress(OSError):  # A terminal that is gone ends with an error.
+        while await trio.to_thread.run_sync(os.read, sys.stdin.fileno(), 4096, abandon_on_cancel=True):
+            pass
+    ended()
 
 
 def describe_exit(code: int) -> str:

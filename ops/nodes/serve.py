@@ -6,14 +6,13 @@ import os
 import signal
 import sys
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import replace
 
 import trio
 
 from quorate.ops.backups.schedule import Schedule
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, leaf, notice
-from quorate.ops.cli.signals import received
+from quorate.ops.cli.signals import end_of_input, received
 from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.router.lines import write_line
@@ -21,8 +20,6 @@ from quorate.shards.node.node import run_node
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.process.config import NodeConfig, NodeFailed, NodeRemoved, StartError
 from quorate.shards.process.faults import keep_running
-
-_READ_BYTES = 4096
 
 
 def node_config(settings: Settings) -> NodeConfig:
@@ -63,7 +60,7 @@ async def run(
             nursery.start_soon(_until_signal, nursery.cancel_scope, manager, ended)
             await manager.tell(status=f"opening {settings.data}")
             if until_eof:
-                nursery.start_soon(_until_eof, nursery.cancel_scope)
+                nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
             running = await nursery.start(run_node, node_config(settings))
             serving = f"serving clients at {settings.advertise}"
             nursery.start_soon(
@@ -101,11 +98,3 @@ async def _until_signal(scope: trio.CancelScope, manager: ServiceManager, ended:
         ended.append(await anext(signals))
         await manager.tell("STOPPING=1", status="handing leaderships over to other nodes")
         scope.cancel()
-
-
-async def _until_eof(scope: trio.CancelScope) -> None:
-    """Reads in a thread, because trio cannot wait for every kind of standard input, such as a file."""
-    with suppress(OSError):  # A terminal that is gone ends with an error.
-        while await trio.to_thread.run_sync(os.read, sys.stdin.fileno(), _READ_BYTES, abandon_on_cancel=True):
-            pass
-    scope.cancel()

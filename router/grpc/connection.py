@@ -28,6 +28,7 @@ from quorate.router.grpc.headers import (
     Encoder,
     Field,
     TooManyHeaders,
+    literal,
 )
 from quorate.router.grpc.requests import Malformed, Request
 from quorate.router.grpc.status import Status
@@ -104,7 +105,7 @@ UNSENT_BYTES_MAX: Final = 16 << 20
 CROWDED_BYTES: Final = 128 << 20
 CROWDED_CALLS: Final = 64
 """If more than both wait for the client, streams should send no more. A few calls never cause that."""
-TOO_MANY_REQUESTS: Final = "etcdserver: too many requests"
+TOO_MANY_REQUESTS: Final = "too many requests"
 READY_BYTES: Final = 256 * 1024
 """About the most that :meth:`Connection.take` returns at a time."""
 PING_S: Final = 5.0
@@ -172,7 +173,7 @@ class Call:
     __slots__ = (
         "cancel", "credit", "drained", "failure", "has_begun", "has_ended", "held", "is_answered",
         "is_over", "is_socket", "large_bytes", "leave", "missing", "offset", "partial", "path", "read",
-        "received", "request", "status", "stream", "take", "unsent", "unsent_bytes", "used",
+        "received", "request", "status", "stream", "take", "trailers", "unsent", "unsent_bytes", "used",
     )
 
     def __init__(self, stream: int, request: Request) -> None:
@@ -211,6 +212,7 @@ class Call:
         self.status = -1
         """How the call ends, once all is sent; -1: there may be more to send."""
         self.failure = ""
+        self.trailers: list[Field] | None = None
         # For the owner of the connection.
         self.is_answered = False
         """Whether somebody sees to the answer."""
@@ -250,6 +252,7 @@ class Connection:
         "_last_taken",
         "_now",
         "_out",
+        "_overloaded",
         "_pinged_s",
         "_queued_large",
         "_ready",
@@ -266,7 +269,9 @@ class Connection:
         "postponed",
     )
 
-    def __init__(self) -> None:
+    def __init__(self, overloaded: str = TOO_MANY_REQUESTS) -> None:
+        """``overloaded`` is the text for calls beyond ``HELD_BYTES_MAX``."""
+        self._overloaded: Final = overloaded
         self._in = b""
         """A frame that is not complete."""
         self.is_greeted = False
@@ -623,7 +628,7 @@ class Connection:
         self._held += size
         if self._held > HELD_BYTES_MAX and call.held > SMALL_BYTES and not call.large_bytes:
             if call.request.is_grpc:
-                self._refuse(call, Status.RESOURCE_EXHAUSTED, TOO_MANY_REQUESTS, events)
+                self._refuse(call, Status.RESOURCE_EXHAUSTED, self._overloaded, events)
             else:
                 self._drop(call, ENHANCE_YOUR_CALM, events)
         elif (
@@ -840,11 +845,11 @@ class Connection:
         """Ends a call that has succeeded."""
         self.fail(call, Status.OK, "")
 
-    def fail(self, call: Call, code: int, text: str) -> None:
+    def fail(self, call: Call, code: int, text: str, trailers: list[Field] | None = None) -> None:
         """Ends a call with a status, behind the messages that were sent for it."""
         if call.is_over or call.status >= 0:
             return
-        call.status, call.failure = code, text
+        call.status, call.failure, call.trailers = code, text, trailers
         if not call.unsent_bytes:
             self._close(call)
 
@@ -923,6 +928,11 @@ class Connection:
         else:
             begin = b"" if call.has_begun else self._encoder.begin()
             block = begin + self._encoder.end(call.status, call.failure)
+            if call.trailers is not None:
+                for name, value in call.trailers:
+                    field = literal(name, value)
+                    if len(block) + len(field) <= FRAME_BYTES_MAX:  # A larger frame would end the connection.
+                        block += field
             self._put(frame(HEADERS, END_HEADERS | END_STREAM, stream, block))
         if not call.has_ended:
             self._reset(stream, NO_ERROR)  # The client need not send the rest.

@@ -114,7 +114,8 @@ class Network(Transfer, Protocol):
 def host_of(stream: NetworkStream) -> str:
     """The host at the other end, for messages."""
     try:
-        return str(stream.socket.getpeername()[0])
+        name = stream.socket.getpeername()
+        return "localhost" if isinstance(name, (str, bytes)) else str(name[0])  # A Unix socket has a path.
     except OSError:  # The connection is already gone; the next read reports it.
         return "unknown"
 

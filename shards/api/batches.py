@@ -15,7 +15,7 @@ from quorate.shards.api.errors import EXPECTED, cancelled, described
 from quorate.shards.api.invoking import Invoker, single
 from quorate.shards.api.messages import class_of
 from quorate.shards.api.sessions import Session
-from quorate.shards.etcd.methods import UNREAD_BYTES_MAX, Exchange
+from quorate.shards.serving.methods import UNREAD_BYTES_MAX, Exchange
 
 BYTES_MAX: Final = 64 << 20
 CALL_BYTES: Final = 2048

@@ -10,7 +10,7 @@ from google.protobuf.message import DecodeError
 from quorate.primitives.errors import ClientClosed, PermissionDenied, QuorateError, Retry
 from quorate.router.grpc.status import Status
 from quorate.shards.api.messages import SCHEMA, encode
-from quorate.shards.etcd.calls import Failure
+from quorate.shards.serving.calls import Failure
 
 EXPECTED: Final = (QuorateError, TypeError, ValueError, LookupError, DecodeError)
 """What handles and conversions raise. Anything else is a bug."""

@@ -18,9 +18,9 @@ from quorate.shards.api.invoking import METHODS, Invoker, invoker_of
 from quorate.shards.api.messages import class_of
 from quorate.shards.api.sessions import Session
 from quorate.shards.api.watches import watch
-from quorate.shards.etcd.calls import Peer
-from quorate.shards.etcd.methods import Exchange, Pace, Streaming, Unary
 from quorate.shards.process.faults import Contained
+from quorate.shards.serving.calls import Peer
+from quorate.shards.serving.methods import Exchange, Pace, Streaming, Unary
 
 OPEN: Final = b"/quorate.v1.SessionService/Open"
 BATCH: Final = b"/quorate.v1.SessionService/Batch"

@@ -13,8 +13,8 @@ from google.protobuf.message import DecodeError
 
 from quorate.router.grpc.status import Status
 from quorate.shards.api.messages import describe
-from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.methods import Exchange, Streaming, Unary
+from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.serving.methods import Exchange, Streaming, Unary
 
 POLL_S: Final = 0.5
 _STATES: Final = ("UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN")

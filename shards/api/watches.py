@@ -12,7 +12,7 @@ from quorate.primitives.errors import BadPosition, Unavailable, WatchOverflow
 from quorate.primitives.wire.position import Position
 from quorate.shards.api.invoking import Invoker
 from quorate.shards.api.sessions import Session
-from quorate.shards.etcd.methods import Exchange, Pace
+from quorate.shards.serving.methods import Exchange, Pace
 
 
 async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:

@@ -23,14 +23,15 @@ from quorate.router.grpc.status import Status
 from quorate.router.session.calls import Call as Asked
 from quorate.router.session.calls import CallKind
 from quorate.router.session.core import SessionCore
-from quorate.shards.etcd.serving.link import FAILED, Link
 from quorate.shards.etcd.wire.refusals import is_crowd
-from quorate.shards.etcd.wire.varints import Malformed, read_varint, varint
+from quorate.shards.etcd.wire.varints import read_varint, varint
 from quorate.shards.process.faults import ends_node, faults
+from quorate.shards.serving.calls import Malformed
+from quorate.shards.serving.link import FAILED, Link
 
 if TYPE_CHECKING:
     from quorate.router.client.driver import ClientDriver, Soon
-    from quorate.shards.etcd.calls import Failure
+    from quorate.shards.serving.calls import Failure
 
 PUT: Final = b"/etcdserverpb.KV/Put"
 RANGE: Final = b"/etcdserverpb.KV/Range"

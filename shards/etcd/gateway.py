@@ -24,13 +24,11 @@ from quorate.router.links.link import ByteLink
 from quorate.router.links.network import Poller
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.access.audit import Audit, Caller, Outcome
-from quorate.shards.etcd.calls import Failure, Peer
 from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.etcd.leaders import Leaders, no_leader
 from quorate.shards.etcd.local_view import LocalView
 from quorate.shards.etcd.logins import Logins
-from quorate.shards.etcd.methods import Exchange, Streaming, Unary
 from quorate.shards.etcd.rights import Rights
 from quorate.shards.etcd.services import keys, leases
 from quorate.shards.etcd.services.alarms import ACTIVATE, GET, Alarm, Alarms
@@ -42,8 +40,8 @@ from quorate.shards.etcd.services.probes import Probes
 from quorate.shards.etcd.services.renewals import Renewals
 from quorate.shards.etcd.services.snapshots import Snapshots
 from quorate.shards.etcd.services.unserved import UNSERVED, Unserved
-from quorate.shards.etcd.serving.link import Direct, Link
-from quorate.shards.etcd.serving.port import Port
+from quorate.shards.etcd.serving.dialect import ETCD
+from quorate.shards.etcd.serving.json_calls import JsonCalls
 from quorate.shards.etcd.space import NAME, REQUEST_S, KeySpace, Member
 from quorate.shards.etcd.watching.feed import Feed
 from quorate.shards.etcd.watching.source import Source
@@ -57,6 +55,10 @@ from quorate.shards.process.connection_limits import ClientLimits
 from quorate.shards.process.faults import Contained, keep_running
 from quorate.shards.process.logs import log
 from quorate.shards.process.refused_clients import RefusedClients
+from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.serving.link import Direct, Link
+from quorate.shards.serving.methods import Exchange, Streaming, Unary
+from quorate.shards.serving.port import Port
 
 IDLE_S: Final = 60.0
 """A caller's client is closed when nothing has used it for so long."""
@@ -150,12 +152,14 @@ class Gateway:
             lambda: self.watches,
         )
         refusals: dict[bytes, Unary] = {one.path: partial(_refuse, one) for one in UNSERVED}
+        unary = {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()}
+        streaming = {path: self._leaders.streaming(one) for path, one in self._streaming().items()}
         self.port: Final = Port(
-            {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()},
-            {path: self._leaders.streaming(one) for path, one in self._streaming().items()},
+            ETCD, unary, streaming,
             {PUT: self._direct(DirectCalls.put), RANGE: self._direct(DirectCalls.range)},
             http=self._probes.page, credentials=credentials, poller=poller, connections_max=limits.all,
             per_address_max=limits.per_address, per_user_max=limits.per_user,
+            plain=JsonCalls(unary, streaming).begin,
         )
 
     async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:

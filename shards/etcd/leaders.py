@@ -11,9 +11,9 @@ from typing import Final, Protocol
 import trio
 
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure, Peer
 from quorate.shards.etcd.local_view import ASK_S
-from quorate.shards.etcd.methods import Exchange, Streaming, Unary
+from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.serving.methods import Exchange, Streaming, Unary
 
 NO_LEADER: Final = "etcdserver: no leader"
 LOOK_S: Final = 0.25

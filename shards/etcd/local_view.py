@@ -19,9 +19,9 @@ from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import U64, Query, Read, decode_answer
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.engine import Engine
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.space import FIRST, NAME, KeySpace
 from quorate.shards.group.group_driver import GroupDriver
+from quorate.shards.serving.calls import Failure
 
 ASK_S: Final = 1.0
 """A leader that takes longer to answer a node without a replica counts as absent."""

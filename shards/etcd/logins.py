@@ -6,7 +6,6 @@ from typing import Final
 
 from quorate.shards.access.audit import Audit, Caller, Outcome
 from quorate.shards.access.control import REMEDY, no_user
-from quorate.shards.etcd.calls import Failure, Peer
 from quorate.shards.etcd.rights import Rights
 from quorate.shards.etcd.space import NAME
 from quorate.shards.etcd.wire.refusals import (
@@ -17,6 +16,7 @@ from quorate.shards.etcd.wire.refusals import (
     refusal,
 )
 from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.serving.calls import Failure, Peer
 
 NO_USER: Final = "etcdserver: user name is empty"
 

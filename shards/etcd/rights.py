@@ -15,10 +15,10 @@ import trio
 from quorate.primitives.types.etcd.machine import EtcdMachine
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.space import NAME
 from quorate.shards.etcd.wire.refusals import BAD_TOKEN, PERMISSION_DENIED, refusal
 from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.serving.calls import Failure
 from quorate.shards.system.access import Access, Right, right_for
 
 CHECK_S: Final = 1.0

@@ -72,6 +72,7 @@ from quorate.shards.process.config import (
 from quorate.shards.process.connection_limits import ClientLimits
 from quorate.shards.process.faults import keep_running
 from quorate.shards.process.logs import log
+from quorate.shards.process.tuning import GC_THRESHOLDS, raise_descriptor_limit
 from quorate.shards.store.forks import close_in_children, keep_in_children
 from quorate.shards.system.access import NO_ACCESS, Access
 from quorate.shards.system.levels import OWN_LEVELS
@@ -90,7 +91,6 @@ SWITCH_INTERVAL_S: Final = 0.0005
 """How long the sync thread may wait for the interpreter. The default of 5 ms would show in the slowest
 writes."""
 _Listeners = Sequence[trio.abc.Listener[Any]]
-_GC_THRESHOLDS: Final = (50_000, 50, 50)
 
 
 class RunningNode(NamedTuple):
@@ -128,7 +128,7 @@ async def run_node(
         except BadMachine as error:
             raise StartError(f"--machine {module}: {error}") from error
     if config.owns_process:
-        _raise_descriptor_limit()  # Before the store opens, which uses the limit.
+        raise_descriptor_limit()  # Before the store opens, which uses the limit.
     try:
         with (
             _tuned() if config.owns_process else nullcontext(),
@@ -588,13 +588,6 @@ async def _listen(network: Network, address: Address | None, flag: str) -> _List
         raise StartError(f"cannot listen at {flag} {address_text(address)}: {reason}{remedy}") from error
 
 
-def _raise_descriptor_limit() -> None:
-    """Raises the soft limit on open files to the hard one."""
-    limit, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if limit != hard:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-
-
 def _client_limits(config: NodeConfig) -> ClientLimits:
     """Those of each port for clients. They share what the process can open."""
     most = config.clients_max or _clients_max() // (1 + len(config.etcd))
@@ -615,7 +608,7 @@ def _tuned() -> Iterator[None]:
     """Settings of the whole process that shorten pauses, at the cost of memory."""
     interval_s, thresholds = sys.getswitchinterval(), gc.get_threshold()
     sys.setswitchinterval(SWITCH_INTERVAL_S)
-    gc.set_threshold(*_GC_THRESHOLDS)
+    gc.set_threshold(*GC_THRESHOLDS)
     try:
         yield
     finally:

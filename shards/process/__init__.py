@@ -6,5 +6,6 @@
 - ``accepting.py``: accepts the TCP connections of clients
 - ``connection_limits.py``, ``refused_clients.py``: whom the node refuses
 - ``audit_file.py``: the file of the audit log
+- ``tuning.py``: garbage collection, and the limit on open files
 - ``usage.py``, ``interpreter.py``: what the process uses of its computer, and how its Python was built
 """

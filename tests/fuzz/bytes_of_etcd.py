@@ -5,10 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.serving.plain_http import TYPE, PlainHttp
 from quorate.shards.etcd.wire.messages import Malformed, decode
 from quorate.shards.etcd.wire.weights import Weight
+from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.plain_http import TYPE, PlainHttp
 from tests.fuzz.target import read, same, target
 from tests.helpers.etcd_json import read_messages
 

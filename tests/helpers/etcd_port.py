@@ -11,10 +11,12 @@ import trio
 from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
 from quorate.router.links.poller import SystemPoller
-from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.methods import Exchange, Streaming, Unary
-from quorate.shards.etcd.serving.link import Direct, Link
-from quorate.shards.etcd.serving.port import Port
+from quorate.shards.etcd.serving.dialect import ETCD
+from quorate.shards.etcd.serving.json_calls import JsonCalls
+from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.serving.link import Direct, Link
+from quorate.shards.serving.methods import Exchange, Streaming, Unary
+from quorate.shards.serving.port import Port
 from tests.helpers.grpcclient import GrpcClient, Reply
 from tests.helpers.waiting import GUARD_S
 
@@ -184,11 +186,13 @@ async def serving(
     settings.setdefault("unread_s", 2 * GUARD_S)
     service = Service()
     poller = SystemPoller() if polled else None
+    unary = unary or {b"/test/echo": service.echo, b"/test/wait": service.wait}
+    streaming = streaming or {
+        b"/test/chat": service.chat, b"/test/pour": service.pour, b"/test/crowd": service.crowd,
+    }
     port = Port(
-        unary or {b"/test/echo": service.echo, b"/test/wait": service.wait},
-        streaming
-        or {b"/test/chat": service.chat, b"/test/pour": service.pour, b"/test/crowd": service.crowd},
-        directly or {b"/test/direct": direct}, page, poller=poller, **settings,
+        ETCD, unary, streaming, directly or {b"/test/direct": direct}, page, poller=poller,
+        plain=JsonCalls(unary, streaming).begin, **settings,
     )
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
     number = listeners[0].socket.getsockname()[1]

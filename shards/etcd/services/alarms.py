@@ -10,10 +10,10 @@ from quorate.primitives.types.etcd.machine_alarms import CORRUPT, NO_SPACE, deco
 from quorate.primitives.wire.records import U64
 from quorate.router.grpc.status import Status
 from quorate.shards.engine.engine import Engine
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.local_view import LocalView
 from quorate.shards.etcd.space import FIRST, KeySpace
 from quorate.shards.etcd.wire.messages import ENUMERATIONS, Fields, Message
+from quorate.shards.serving.calls import Failure
 
 GET: Final = 0
 ACTIVATE: Final = 1

@@ -14,13 +14,13 @@ from typing import Final
 import trio
 
 from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdFlag, EtcdRange
-from quorate.shards.etcd.methods import UNREAD_BYTES_MAX, Exchange
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.watching.changes import Batch
 from quorate.shards.etcd.watching.cursors import Follower
 from quorate.shards.etcd.watching.feed import Feed, patiently
 from quorate.shards.etcd.wire.messages import encode
 from quorate.shards.etcd.wire.translation import encode_entry
+from quorate.shards.serving.methods import UNREAD_BYTES_MAX, Exchange
 
 
 def below(name: bytes) -> tuple[bytes, bytes]:

@@ -17,11 +17,11 @@ import trio
 
 from quorate.primitives.types.etcd.machine import Op
 from quorate.primitives.types.etcd.wire import Refusal
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.local_view import Known
 from quorate.shards.etcd.space import FIRST, KeySpace
 from quorate.shards.process.config import EtcdSettings
 from quorate.shards.process.logs import log
+from quorate.shards.serving.calls import Failure
 
 COUNT_S: Final = 2.0
 """How often revisions are counted."""

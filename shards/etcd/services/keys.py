@@ -5,7 +5,6 @@ from __future__ import annotations
 from quorate.primitives.types.etcd.machine import Op
 from quorate.primitives.types.etcd.wire import EtcdTransaction, Refusal
 from quorate.primitives.wire.records import U64
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.services.leases import has_lease
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.wire.answers import Answer
@@ -19,6 +18,7 @@ from quorate.shards.etcd.wire.translation import (
     range_of,
     transaction_of,
 )
+from quorate.shards.serving.calls import Failure
 
 
 async def read_range(space: KeySpace, request: Message) -> bytes:

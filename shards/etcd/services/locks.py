@@ -26,8 +26,6 @@ from quorate.primitives.types.etcd.wire import (
     EtcdTransaction,
 )
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.services import leases
 from quorate.shards.etcd.services.candidates import Lines, Observer, below, created_at
 from quorate.shards.etcd.space import KeySpace
@@ -35,6 +33,8 @@ from quorate.shards.etcd.watching.feed import patiently
 from quorate.shards.etcd.wire.messages import CLASSES, Fields, Message, decode
 from quorate.shards.etcd.wire.translation import encode_entry
 from quorate.shards.process.logs import log
+from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.methods import Exchange
 
 TTL_S: Final = 60
 """The lease of a caller that has brought none."""

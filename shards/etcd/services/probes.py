@@ -15,14 +15,14 @@ import trio
 
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure, Peer
 from quorate.shards.etcd.leaders import NO_LEADER, Leaders
 from quorate.shards.etcd.local_view import LocalView
-from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.services.alarms import Alarms
 from quorate.shards.etcd.services.cluster import VERSION, Cluster
 from quorate.shards.etcd.wire.messages import encode, request_of
 from quorate.shards.process.usage import resident_bytes
+from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.serving.methods import Exchange
 
 START_S: Final = 0.5
 """A check waits so long for a port that is about to serve."""

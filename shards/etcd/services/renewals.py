@@ -17,12 +17,12 @@ import trio
 from quorate.primitives.types.etcd.machine import RENEWED_MAX, Op
 from quorate.primitives.wire.records import U64
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.methods import Exchange
-from quorate.shards.etcd.serving.link import FAILED
 from quorate.shards.etcd.space import REQUEST_S, KeySpace
 from quorate.shards.etcd.wire.messages import encode, request_of
 from quorate.shards.etcd.wire.refusals import TIMED_OUT, TOO_MANY_REQUESTS, refusal
+from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.link import FAILED
+from quorate.shards.serving.methods import Exchange
 
 BATCH_MAX: Final = 8 * RENEWED_MAX
 """Streams stop reading when the next batch has this many renewals. Each stream that waits adds one more."""

@@ -12,11 +12,11 @@ import trio
 from quorate.primitives.errors import QuorateError, Unavailable
 from quorate.router.client.client import Client
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.wire.messages import encode
 from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS, elsewhere, failure_of, refusal
 from quorate.shards.process.config import BackupStream
+from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.methods import Exchange
 
 SNAPSHOTS_MAX: Final = 4
 """Those that one address sends at a time."""

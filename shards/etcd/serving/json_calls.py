@@ -6,23 +6,24 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from functools import partial
 from http import HTTPStatus
 from typing import Any, Final, NamedTuple
 
 import trio
 
+from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure, failure_in
-from quorate.shards.etcd.methods import Drain, Pace, Streaming, Unary
 from quorate.shards.etcd.services.unserved import UNSERVED
-from quorate.shards.etcd.serving.lanes import Lanes
-from quorate.shards.etcd.serving.link import FAILED
 from quorate.shards.etcd.serving.plain_requests import PlainRequest
 from quorate.shards.etcd.wire.json_writer import JsonWriter
 from quorate.shards.etcd.wire.refusals import STOPPED
 from quorate.shards.process.faults import Contained
+from quorate.shards.serving.calls import Failure, failure_in
+from quorate.shards.serving.lanes import Lanes
+from quorate.shards.serving.link import FAILED, Link
+from quorate.shards.serving.methods import Drain, Pace, Streaming, Unary
 
 _PATHS: Final = """
 /v3/kv/range                  etcdserverpb.KV/Range                Range
@@ -147,6 +148,10 @@ class JsonCalls:
     def __init__(self, unary: Mapping[bytes, Unary], streaming: Mapping[bytes, Streaming]) -> None:
         self._unary: Final = unary
         self._streaming: Final = streaming
+
+    def begin(self, link: Link, call: Call, lanes: Lanes) -> Callable[[], Awaitable[None]]:
+        """See :data:`~quorate.shards.serving.port.Plain`."""
+        return partial(self.serve, PlainRequest(link, call), lanes)
 
     async def serve(self, request: PlainRequest, lanes: Lanes) -> None:
         """Answers a request. An error ends only this call."""

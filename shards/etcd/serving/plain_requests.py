@@ -7,10 +7,10 @@ from typing import Final
 import trio
 
 from quorate.router.grpc.connection import BODY_BYTES_MAX, Call
-from quorate.shards.etcd.methods import Drain
-from quorate.shards.etcd.serving.link import Link
-from quorate.shards.etcd.serving.plain_http import TYPE
 from quorate.shards.etcd.wire.json_messages import JsonReader
+from quorate.shards.serving.link import Link
+from quorate.shards.serving.methods import Drain
+from quorate.shards.serving.plain_http import TYPE
 
 
 class PlainRequest:

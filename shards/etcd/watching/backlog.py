@@ -13,11 +13,11 @@ from typing import Final
 
 import trio
 
-from quorate.shards.etcd.methods import UNREAD_BYTES_MAX, Exchange
 from quorate.shards.etcd.watching.changes import PIECE_BYTES, Batch, Load, encode_events
 from quorate.shards.etcd.watching.feed import Feed
 from quorate.shards.etcd.watching.slices import STEP_BYTES
 from quorate.shards.etcd.wire.messages import encode
+from quorate.shards.serving.methods import UNREAD_BYTES_MAX, Exchange
 
 BACKLOG_BYTES_MAX: Final = 32 << 20
 """A backlog with so much, besides the revision that is being sent, takes no further revision."""

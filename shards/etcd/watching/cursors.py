@@ -7,11 +7,11 @@ from typing import Final
 
 from quorate.primitives.types.etcd.handle_removals import EarlierSteps
 from quorate.primitives.types.etcd.wire import EtcdEntry, EtcdFlag, EtcdRange, Refusal
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.watching.changes import PIECE_BYTES, Batch, Change, Load, Revision, size_of
 from quorate.shards.etcd.watching.slices import STEP_BYTES, Slices
 from quorate.shards.etcd.watching.spans import BEHIND_ALL, Span, Spans, end_of
+from quorate.shards.serving.calls import Failure
 
 
 class Follower:

@@ -18,7 +18,6 @@ import trio
 from quorate.primitives.errors import Compacted, QuorateError
 from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.space import FIRST, REQUEST_S, KeySpace, State
 from quorate.shards.etcd.watching.changes import Revision
@@ -27,6 +26,7 @@ from quorate.shards.etcd.watching.slices import Slices
 from quorate.shards.etcd.watching.source import Source
 from quorate.shards.etcd.wire.refusals import refusal
 from quorate.shards.process.faults import faults
+from quorate.shards.serving.calls import Failure
 
 RECENT_BYTES_MAX: Final = 8 << 20
 """What stays in memory: when a node has restarted, many watches come back at once."""

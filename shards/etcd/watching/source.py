@@ -20,10 +20,10 @@ from quorate.router.client.trio_driver import dial_tcp
 from quorate.router.grpc.status import Status
 from quorate.router.links.link import ByteLink
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.local_view import LocalView
 from quorate.shards.etcd.space import KeySpace, Member
 from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.serving.calls import Failure
 
 CHECK_S: Final = 1.0
 """How often the node checks that it can still get events."""

@@ -7,8 +7,6 @@ from typing import Final
 import trio
 
 from quorate.primitives.types.etcd.wire import Refusal
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.space import KeySpace, State
 from quorate.shards.etcd.watching.backlog import Backlog
 from quorate.shards.etcd.watching.changes import PREVIOUS, PUTS, REMOVALS, Batch
@@ -17,6 +15,8 @@ from quorate.shards.etcd.watching.feed import Feed
 from quorate.shards.etcd.watching.spans import end_of
 from quorate.shards.etcd.wire.messages import Message, decode
 from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS
+from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.methods import Exchange
 
 WATCHES_MAX: Final = 100_000
 """The watches of one stream."""

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from quorate.router.grpc.connection import BODY_BYTES_MAX, MESSAGE_BYTES_MAX, too_large
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.wire.messages import CLASSES, ENUMERATIONS, FIELDS, Field, Message
 from quorate.shards.etcd.wire.weights import DEPTH_MAX, PARTS_MAX, too_many_parts
+from quorate.shards.serving.calls import Failure
 
 SLICE_BYTES: Final = 16 * 1024
 """A step searches so much for the end of an object."""

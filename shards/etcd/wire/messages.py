@@ -13,8 +13,8 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.wire.varints import Malformed as Malformed
+from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.calls import Malformed as Malformed
 
 Message = Any
 """A decoded message, whose attributes are its fields."""

@@ -22,7 +22,7 @@ from quorate.primitives.errors import (
 from quorate.primitives.types.etcd.machine_alarms import CORRUPT_TEXT
 from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
+from quorate.shards.serving.calls import Failure
 
 AUTH_FAILED: Final = "etcdserver: authentication failed, invalid user ID or password"
 AUTH_NOT_ENABLED: Final = "etcdserver: authentication is not enabled"

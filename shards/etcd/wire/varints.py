@@ -3,9 +3,7 @@ by hand."""
 
 from __future__ import annotations
 
-
-class Malformed(Exception):
-    """The bytes are no such message."""
+from quorate.shards.serving.calls import Malformed
 
 
 def varint(number: int) -> bytes:

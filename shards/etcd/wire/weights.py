@@ -7,9 +7,9 @@ from typing import Final
 
 from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.wire.messages import FIELDS
-from quorate.shards.etcd.wire.varints import Malformed, read_varint
+from quorate.shards.etcd.wire.varints import read_varint
+from quorate.shards.serving.calls import Failure, Malformed
 
 PARTS_MAX: Final = 65_536
 """The most fields and members of lists in a request, with all that it contains."""

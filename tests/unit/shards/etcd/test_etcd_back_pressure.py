@@ -13,12 +13,12 @@ from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.grpc.connection import CROWDED_BYTES, CROWDED_CALLS, UNSENT_BYTES_MAX, Call
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.methods import UNREAD_BYTES_MAX, Exchange
-from quorate.shards.etcd.serving.lanes import WIDE_PLACES
-from quorate.shards.etcd.serving.link import SLICE_BYTES, Link
 from quorate.shards.etcd.wire.messages import decode, encode
 from quorate.shards.etcd.wire.weights import ANY, PARTS_MAX, Weight, check_parts
+from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.serving.lanes import WIDE_PLACES
+from quorate.shards.serving.link import SLICE_BYTES, Link
+from quorate.shards.serving.methods import UNREAD_BYTES_MAX, Exchange
 from tests.helpers.etcd_port import Dialed, serving
 from tests.helpers.grpcclient import GrpcClient
 

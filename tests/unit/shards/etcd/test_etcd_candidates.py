@@ -6,10 +6,10 @@ import trio
 from trio.testing import MockClock
 
 from quorate.shards.etcd import crowd
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.services.candidates import Lines, Observer
 from quorate.shards.etcd.wire.messages import decode
 from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS
+from quorate.shards.serving.calls import Failure
 from tests.helpers.etcd_stage import Client, Stage, settle, staged
 
 

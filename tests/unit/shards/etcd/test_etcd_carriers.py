@@ -15,9 +15,9 @@ import wsproto
 from wsproto import events
 
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure, Peer
-from quorate.shards.etcd.methods import Exchange
 from quorate.shards.etcd.wire.messages import CLASSES, decode, encode
+from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.serving.methods import Exchange
 from tests.helpers.etcd_port import Dialed, Service, Stage, serving
 from tests.helpers.grpcclient import GrpcClient, Reply
 

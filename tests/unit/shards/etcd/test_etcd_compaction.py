@@ -9,10 +9,10 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.local_view import Known
 from quorate.shards.etcd.services.compaction import ByAge, ByNumber, Policy, compact_regularly
 from quorate.shards.etcd.wire.refusals import TIMED_OUT, refusal
+from quorate.shards.serving.calls import Failure
 
 KEPT_S = 100.0
 

@@ -13,8 +13,8 @@ import trio
 import quorate
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd import gateway as gateway_module
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.gateway import Gateway
+from quorate.shards.serving.calls import Failure
 from tests.helpers.devprocess import free_port
 
 pytestmark = pytest.mark.cluster

@@ -13,14 +13,14 @@ from google.protobuf.json_format import MessageToDict
 from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.grpc.connection import BODY_BYTES_MAX, Call
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
-from quorate.shards.etcd.serving.plain_http import STEPS, TYPE, PlainHttp
 from quorate.shards.etcd.wire import json_messages, json_writer
 from quorate.shards.etcd.wire.json_messages import JsonReader
 from quorate.shards.etcd.wire.json_writer import JsonWriter
 from quorate.shards.etcd.wire.messages import CLASSES, ENUMERATIONS, FIELDS, decode, encode
 from quorate.shards.etcd.wire.translation import transaction_of
 from quorate.shards.etcd.wire.weights import PARTS_MAX
+from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.plain_http import STEPS, TYPE, PlainHttp
 from tests.helpers.etcd_json import read_messages
 
 POST = b"POST /v3/kv/range HTTP/1.1\r\nhost: x\r\nauthorization: me\r\ncontent-length: 2\r\n\r\n{}"

@@ -33,13 +33,13 @@ from quorate.primitives.types.etcd.wire import (
 )
 from quorate.primitives.wire.records import Answer
 from quorate.shards.etcd import space
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.services import keys
 from quorate.shards.etcd.watching.changes import Batch, Revision
 from quorate.shards.etcd.watching.cursors import Cursor, Follower
 from quorate.shards.etcd.watching.slices import Slices
 from quorate.shards.etcd.wire import answers
 from quorate.shards.etcd.wire.messages import decode, encode
+from quorate.shards.serving.calls import Failure
 from tests.helpers.space_port import SpacePort
 
 ALL = b"\0"

@@ -12,8 +12,8 @@ import trio
 from trio.testing import MockClock
 
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.calls import Failure, Peer
 from quorate.shards.etcd.leaders import END_S, LOOK_S, NO_LEADER, Leaders
+from quorate.shards.serving.calls import Failure, Peer
 
 STRICT = Peer(Caller("10.0.0.1"), 1, "", True)
 PATIENT = STRICT._replace(needs_leader=False)

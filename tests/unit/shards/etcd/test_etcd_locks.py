@@ -11,10 +11,10 @@ import trio
 from trio.testing import MockClock
 
 from quorate.primitives.types.etcd.wire import EtcdRange
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.services import leases, locks
 from quorate.shards.etcd.wire.messages import CLASSES
 from quorate.shards.etcd.wire.refusals import PERMISSION_DENIED, refusal
+from quorate.shards.serving.calls import Failure
 from tests.helpers.space_port import SpacePort
 
 

@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.router.grpc.status import Status
 from quorate.router.tls.certificates import Credentials, Tls
-from quorate.shards.etcd.serving import port as port_module
-from quorate.shards.etcd.serving.link import UNREAD_BYTES_MAX
+from quorate.shards.serving import port as port_module
+from quorate.shards.serving.link import UNREAD_BYTES_MAX
 from tests.helpers.etcd_port import Dialed, Stage, serving
 from tests.helpers.grpcclient import GrpcClient, Reply
 

@@ -16,11 +16,11 @@ from quorate.primitives.errors import OutcomeUnknown, Overloaded, PermissionDeni
 from quorate.primitives.types.etcd.machine import RENEWED_MAX
 from quorate.primitives.wire.records import U64
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.services.renewals import BATCH_MAX, UNSENT_BYTES_MAX, Renewals
 from quorate.shards.etcd.space import REQUEST_S
 from quorate.shards.etcd.wire.messages import decode, encode
 from quorate.shards.etcd.wire.refusals import PERMISSION_DENIED, TIMED_OUT, failure_of
+from quorate.shards.serving.calls import Failure
 
 REVISION, TTL_S, ENDED = 5, 9, 13
 

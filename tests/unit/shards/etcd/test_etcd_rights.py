@@ -8,10 +8,10 @@ import trio.testing
 
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.rights import CHECK_S, Rights
 from quorate.shards.etcd.wire.refusals import BAD_TOKEN, PERMISSION_DENIED
 from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.serving.calls import Failure
 from quorate.shards.system.access import ANY_TYPE, Access, Grant, Right, Token
 
 TOKEN = Token("t", "alice", "", 0)

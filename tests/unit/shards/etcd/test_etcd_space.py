@@ -15,8 +15,8 @@ from quorate.primitives.types.etcd import machine_entries as etcd_entries
 from quorate.primitives.types.etcd.machine import Op, QueryOp
 from quorate.primitives.types.etcd.machine_revisions import GRACE_MS, HOLD_MS
 from quorate.primitives.types.etcd.wire import EtcdFlag, EtcdRange, Refusal
-from quorate.shards.etcd.calls import Failure
 from quorate.shards.etcd.space import KeySpace, Member
+from quorate.shards.serving.calls import Failure
 from tests.helpers.space_port import SpacePort
 
 LARGE = b"x" * 100_000

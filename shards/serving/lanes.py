@@ -14,9 +14,8 @@ from typing import Final
 import trio
 
 from quorate.router.grpc.connection import Call
-from quorate.shards.etcd.methods import Drain
-from quorate.shards.etcd.serving.link import Link
-from quorate.shards.etcd.wire.weights import Weight
+from quorate.shards.serving.link import Link
+from quorate.shards.serving.methods import Drain
 
 FEW_ENTRIES: Final = 4
 NARROW_PLACES: Final = 256
@@ -24,8 +23,6 @@ NARROW_PLACES: Final = 256
 WIDE_PLACES: Final = 16
 """For those that may have more."""
 _FREE: Final = nullcontext()
-_RENEWALS: Final = (b"/LeaseKeepAlive", b"/lease/keepalive")
-"""How the paths of the streams end that never wait for others: leases would end."""
 
 
 class _Lane:
@@ -58,7 +55,7 @@ class Lanes:
     def crowding_bytes(self, call: Call) -> int:
         """How much the client has left unread, if a stream has to wait for that; else 0."""
         crowded = self._link.connection.crowded_bytes
-        return crowded if crowded and not call.path.endswith(_RENEWALS) else 0
+        return crowded if crowded and not call.path.endswith(self._link.dialect.urgent) else 0
 
     async def room(self, call: Call) -> None:
         """Waits until a stream may send again."""
@@ -72,12 +69,12 @@ class Lanes:
     async def enter(self, path: bytes, message: bytes) -> AbstractContextManager[None]:
         """Waits until a call may begin. Returns its place, for a ``with`` block that follows at once. Raises
         Failure if the request has too many parts, and Malformed."""
-        weight = Weight(path, message)
-        if not weight.entries:
+        entries, is_local = self._link.dialect.weigh(path, message)
+        if not entries:
             return _FREE
-        places = NARROW_PLACES if weight.entries <= FEW_ENTRIES else WIDE_PLACES
-        lane = self._lanes.get((places, weight.is_local))
+        places = NARROW_PLACES if entries <= FEW_ENTRIES else WIDE_PLACES
+        lane = self._lanes.get((places, is_local))
         if lane is None:
-            lane = self._lanes[places, weight.is_local] = _Lane(places)
+            lane = self._lanes[places, is_local] = _Lane(places)
         await lane.take()
         return lane

@@ -9,15 +9,13 @@ import trio
 
 from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
-from quorate.shards.etcd.methods import Drain, Pace
-from quorate.shards.etcd.serving.lanes import Lanes
-from quorate.shards.etcd.serving.link import Link
-from quorate.shards.etcd.wire.refusals import STOPPED
-from quorate.shards.etcd.wire.weights import check_parts
+from quorate.shards.serving.lanes import Lanes
+from quorate.shards.serving.link import Link
+from quorate.shards.serving.methods import Drain, Pace
 
 
 class GrpcExchange:
-    """An :class:`~quorate.shards.etcd.methods.Exchange` over gRPC."""
+    """An :class:`~quorate.shards.serving.methods.Exchange` over gRPC."""
 
     def __init__(self, link: Link, call: Call, lanes: Lanes) -> None:
         self.peer: Final = link.peer(call)
@@ -41,7 +39,8 @@ class GrpcExchange:
         message = self._received.popleft()
         self._link.connection.taken(self.call, message)
         self._link.flush()
-        check_parts(self.call.path, message)
+        if (check := self._link.dialect.check) is not None:
+            check(self.call.path, message)
         return message
 
     def send(self, message: bytes) -> None:
@@ -67,6 +66,6 @@ class GrpcExchange:
         self._more.unpark_all()
 
     def _leave(self) -> None:
-        self._link.connection.fail(self.call, Status.UNAVAILABLE, STOPPED)
+        self._link.connection.fail(self.call, Status.UNAVAILABLE, self._link.dialect.stopped)
         if self.call.cancel is not None:
             self.call.cancel()

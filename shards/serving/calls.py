@@ -6,7 +6,6 @@ from typing import Final, NamedTuple
 
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.wire.varints import Malformed
 
 
 class Peer(NamedTuple):
@@ -17,9 +16,13 @@ class Peer(NamedTuple):
     connection: int
     """The number of the client's connection. It is never used again while the node runs."""
     token: str
-    """What the client has got for its name and password, and shows with each call; empty if nothing."""
+    """The token or secret that the client shows with each call; empty if none."""
     needs_leader: bool = False
     """Whether the call is to fail while the key space has no leader: the metadata ``hasleader``."""
+
+
+class Malformed(Exception):
+    """The bytes are no such message."""
 
 
 class Failure(Exception):

@@ -1,7 +1,7 @@
 """One client's connection: hands its calls to their methods, and sends the answers.
 
 Each call passes through here, so this is compiled, unlike the tasks in
-:mod:`quorate.shards.etcd.serving.port`.
+:mod:`quorate.shards.serving.port`.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final, Protocol
 from quorate.router.grpc.connection import Broken, Call, Connection, Event, NotHttp2
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.calls import Peer, failure_in
-from quorate.shards.etcd.serving.plain_http import Http, PlainHttp, answer_plain, type_of
-from quorate.shards.etcd.wire.weights import check_parts
 from quorate.shards.process.faults import ends_node, faults
+from quorate.shards.serving.calls import Peer, failure_in
+from quorate.shards.serving.dialect import Dialect
+from quorate.shards.serving.plain_http import Http, PlainHttp, answer_plain, type_of
 
 if TYPE_CHECKING:
     from quorate.router.links.link import ByteLink
@@ -24,8 +24,10 @@ UNREAD_BYTES_MAX: Final = 1 << 20
 """If a client leaves this much unread that no window holds back, the node stops reading its requests."""
 SLICE_BYTES: Final = 1 << 20
 """After sending so much to one client, the node does other work."""
-_RANGE: Final = b"/etcdserverpb.KV/Range"
-FAILED: Final = "the node could not answer this call; its log says why"
+STRANGER_CALLS_MAX: Final = 16
+STRANGER_BYTES_MAX: Final = 4096
+"""A stranger may have so many calls under way, each with so many bytes: enough for health checks."""
+FAILED: Final = "the server could not answer this call; its log says why"
 
 
 class Carrier(Protocol):
@@ -77,17 +79,20 @@ class Link:
     """A client's connection."""
 
     __slots__ = (
-        "_direct", "_http", "_is_sending", "_peer", "_plain", "_tasks", "connection", "is_draining",
-        "is_leaving", "is_paused", "room", "seen_s", "sent_bytes", "wire",
+        "_direct", "_http", "_is_sending", "_peer", "_plain", "_tasks", "connection", "dialect",
+        "is_draining", "is_leaving", "is_paused", "is_stranger", "room", "seen_s", "sent_bytes", "wire",
     )
 
     def __init__(
         self, wire: ByteLink, caller: Caller, number: int, direct: Mapping[bytes, Direct], http: Http | None,
-        tasks: Tasks,
+        tasks: Tasks, dialect: Dialect,
     ) -> None:
         """``direct`` has the methods that need no task."""
         self.wire: Final = wire
-        self.connection: Final = Connection()
+        self.connection: Final = Connection(dialect.overloaded)
+        self.dialect: Final = dialect
+        self.is_stranger = dialect.screen is not None
+        """Whether no call has passed the dialect's screen yet."""
         self._peer = Peer(caller, number, "", False)
         """Who has made the last call."""
         self._direct: Final = direct
@@ -147,9 +152,12 @@ class Link:
             self._plain.receive(data)
         else:
             try:
-                self._handle(self.connection.receive(data, self.seen_s))
+                events = self.connection.receive(data, self.seen_s)
+                if self.is_stranger:
+                    self._screen()
+                self._handle(events)
             except NotHttp2 as other:
-                self._plain = PlainHttp()
+                self._plain = PlainHttp(not self.dialect.no_http)
                 self._plain.receive(other.data)
             except Broken:
                 self.push()
@@ -159,6 +167,22 @@ class Link:
         self.push()
         self.is_paused = self._is_full()
         return not self.is_paused
+
+    def _screen(self) -> None:
+        """Refuses what a stranger would make the port keep, before its requests are complete."""
+        screen = self.dialect.screen
+        assert screen is not None
+        for number, call in enumerate(self.connection.under_way()):
+            refusal = screen(self.peer(call))
+            if refusal is None:
+                self.is_stranger = False
+                return
+            if number >= STRANGER_CALLS_MAX or call.held > STRANGER_BYTES_MAX:
+                call.is_answered = True
+                self.connection.fail(call, refusal.code, refusal.text, refusal.trailers)
+                self.connection.cancel(call)  # If answers are unread, the refusal would wait behind them.
+                if call.cancel is not None:
+                    call.cancel()
 
     def _is_full(self) -> bool:
         if self._plain is not None:
@@ -184,15 +208,17 @@ class Link:
         if direct is None or message is None:
             self._tasks.begin(self, call, message, is_end)
             return
-        if call.path == _RANGE:
+        if call.path == self.dialect.direct_read:
             call.read = message
         try:
-            check_parts(call.path, message)
+            check = self.dialect.check
+            if check is not None:
+                check(call.path, message)
             direct(self, call, message)
         except Exception as error:
             failure = failure_in(error)
             if failure is not None:
-                self.connection.fail(call, failure.code, failure.text)
+                self.connection.fail(call, failure.code, failure.text, failure.trailers)
                 return
             if ends_node(error):
                 raise
@@ -209,10 +235,13 @@ class Link:
 
     def _begin_plain(self, call: Call, piece: bytes, is_end: bool) -> None:
         method = call.request.method.decode("latin-1")
-        if method == "POST":
+        if self.dialect.no_http:
+            status, body = 415, self.dialect.no_http
+        elif method == "POST":
             self._tasks.begin_plain(self, call, piece, is_end)
             return
-        status, body = answer_plain(self._http, method, call.path.decode("latin-1"))
+        else:
+            status, body = answer_plain(self._http, method, call.path.decode("latin-1"))
         if method == "HEAD":
             body = b""
         carrier = self.carrier
@@ -290,4 +319,4 @@ class Link:
 
 Direct = Callable[[Link, Call, bytes], None]
 """Answers a call without a task, for the hottest methods: now or later, by ``link.connection.answer`` or
-``fail``, and then ``link.flush``. May raise :class:`~quorate.shards.etcd.calls.Failure`."""
+``fail``, and then ``link.flush``. May raise :class:`~quorate.shards.serving.calls.Failure`."""

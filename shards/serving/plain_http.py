@@ -13,7 +13,7 @@ import h11
 
 from quorate.router.grpc.connection import BODY_BYTES_MAX, READY_BYTES, Call, Event
 from quorate.router.grpc.requests import PLAIN_PREFIX, Request
-from quorate.shards.etcd.serving.websocket import WebSocket, accept, frame_head, token_of, wants_socket
+from quorate.shards.serving.websocket import WebSocket, accept, frame_head, token_of, wants_socket
 
 HEAD_BYTES_MAX: Final = 16 * 1024
 EARLY_BYTES_MAX: Final = 64 * 1024
@@ -43,10 +43,11 @@ def type_of(body: bytes) -> bytes:
 
 class PlainHttp:
     """One connection of HTTP/1, without input or output. It is a
-    :class:`~quorate.shards.etcd.serving.link.Carrier`.
+    :class:`~quorate.shards.serving.link.Carrier`.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, has_sockets: bool = True) -> None:
+        self._has_sockets: Final = has_sockets
         self._http: Final = h11.Connection(h11.SERVER, max_incomplete_event_size=HEAD_BYTES_MAX)
         self._socket: WebSocket | None = None
         self._in: Final = bytearray()
@@ -147,7 +148,8 @@ class PlainHttp:
 
     def _begin(self, request: h11.Request, events: list[Event]) -> None:
         given: dict[bytes, bytes] = dict(request.headers)
-        is_socket = request.method == b"GET" and request.target.startswith(b"/v3") and wants_socket(given)
+        may_upgrade = self._has_sockets and request.method == b"GET" and request.target.startswith(b"/v3")
+        is_socket = may_upgrade and wants_socket(given)
         headers = [
             (b":method", b"POST" if is_socket else request.method), (b":scheme", b"http"),
             (b":path", request.target),

@@ -7,10 +7,10 @@ from typing import Final, Protocol
 
 import trio
 
-from quorate.shards.etcd.calls import Peer
+from quorate.shards.serving.calls import Peer
 
 Unary = Callable[[Peer, bytes], Awaitable[bytes]]
-"""Answers one message with one. May raise :class:`~quorate.shards.etcd.calls.Failure`, like all methods."""
+"""Answers one message with one. May raise ``Failure``, like all methods."""
 UNREAD_BYTES_MAX: Final = 1 << 20
 """If the client of a stream leaves more than this unread, its further requests wait."""
 _BATCH: Final = 128

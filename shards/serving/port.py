@@ -1,4 +1,4 @@
-"""The port for clients of etcd: accepts their connections, and runs the calls that need a task.
+"""A port for gRPC: accepts connections, and runs the calls that need a task.
 
 A connection has no task of its own. If a client breaks the protocol, its connection is closed. If a call
 fails, nothing else is affected.
@@ -22,19 +22,18 @@ from quorate.router.links.tlslink import TlsTransfer, accept_secured
 from quorate.router.tls.certificates import REVOKED, Credentials
 from quorate.router.tls.tlssession import TlsSession
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.calls import failure_in
-from quorate.shards.etcd.methods import Drain, Streaming, Unary
-from quorate.shards.etcd.serving.grpc_exchange import GrpcExchange
-from quorate.shards.etcd.serving.json_calls import JsonCalls
-from quorate.shards.etcd.serving.lanes import Lanes
-from quorate.shards.etcd.serving.link import FAILED, Direct, Link
-from quorate.shards.etcd.serving.plain_http import Http
-from quorate.shards.etcd.serving.plain_requests import PlainRequest
 from quorate.shards.process.accepting import accept_all
 from quorate.shards.process.connection_limits import ConnectionLimit, counted_host
 from quorate.shards.process.faults import Contained
 from quorate.shards.process.logs import log
 from quorate.shards.process.refused_clients import RefusedClients
+from quorate.shards.serving.calls import failure_in
+from quorate.shards.serving.dialect import Dialect
+from quorate.shards.serving.grpc_exchange import GrpcExchange
+from quorate.shards.serving.lanes import Lanes
+from quorate.shards.serving.link import FAILED, Direct, Link
+from quorate.shards.serving.methods import Drain, Streaming, Unary
+from quorate.shards.serving.plain_http import Http
 
 CONNECTIONS_MAX: Final = 10_000
 CROWDED: Final = 0.9
@@ -50,13 +49,18 @@ CERTIFICATES_S: Final = 1.0
 LEAVE_S: Final = 1.0
 """When the node stops, calls under way may take this long."""
 LATE: Final = "the time that the client gave is over"
-_WHAT: Final = "a connection to the port for etcd"
+STRANGERS_MAX: Final = 64
+"""So many connections of strangers may stay for longer than a greeting takes."""
+SILENT_CALLS_MAX: Final = 64
+"""And so many calls of a connection for which no request has come, if the dialect screens its callers."""
+Plain = Callable[[Link, Call, Lanes], Callable[[], Awaitable[None]]]
+"""Takes a POST request that is not gRPC: sets ``call.take``, and returns the work that answers it."""
 
 
 class _Client:
     """A connection, and what is counted for it."""
 
-    __slots__ = ("address", "lanes", "link", "session", "user")
+    __slots__ = ("address", "lanes", "link", "session", "silent", "since_s", "user")
 
     def __init__(self, link: Link, address: str, user: str, session: TlsSession | None) -> None:
         self.link: Final = link
@@ -64,20 +68,23 @@ class _Client:
         self.user: Final = user
         self.session: Final = session
         self.lanes: Final = Lanes(link)
+        self.since_s: Final = link.seen_s
+        self.silent: set[int] = set()
+        """The streams that had no request at the last look."""
 
 
 @uninterrupted
 class Port:
-    """All connections of clients of etcd to one address."""
+    """All connections of clients to one address."""
 
     def __init__(
-        self, unary: Mapping[bytes, Unary], streaming: Mapping[bytes, Streaming],
-        direct: Mapping[bytes, Direct] | None = None, http: Http | None = None, *,
+        self, dialect: Dialect, unary: Mapping[bytes, Unary], streaming: Mapping[bytes, Streaming],
+        direct: Mapping[bytes, Direct] | None = None, http: Http | None = None, *, plain: Plain | None = None,
         credentials: Credentials | None = None, connections_max: int = CONNECTIONS_MAX,
         per_address_max: int | None = None, per_user_max: int | None = None, transfer: Transfer = SYSTEM,
         poller: Poller | None = None, unread_s: float = UNREAD_S,
     ) -> None:
-        """The methods are named by their paths, such as ``b"/etcdserverpb.KV/Put"``. With ``credentials``,
+        """The methods are named by their paths, such as ``b"/package.Service/Put"``. With ``credentials``,
         clients need TLS; they should offer the protocol ``h2``. ``per_address_max`` and ``per_user_max``
         limit the connections from an address, and those with a user's certificate. ``transfer`` reads and
         writes connections, and ``poller`` polls them."""
@@ -85,7 +92,9 @@ class Port:
         self._streaming: Final = streaming
         self._direct: Final = direct or {}
         self._http: Final = http
-        self._json: Final = JsonCalls(unary, streaming)
+        self._plain: Final = plain
+        self._dialect: Final = dialect
+        self._what: Final = f"a connection to the port for {dialect.name}"
         self._credentials: Final = credentials
         self._connections_max: Final = connections_max
         self._addresses: Final = ConnectionLimit(per_address_max)
@@ -165,6 +174,22 @@ class Port:
                     self._close(link)
                 elif is_crowded and silent_s >= IDLE_S and not link.is_used:
                     link.leave()
+            if self._dialect.screen is not None:
+                self._end_surplus(now)
+
+    def _end_surplus(self, now: float) -> None:
+        """Ends the oldest connections of strangers, and the newest calls without a request."""
+        settled = [client for client in self._open.values() if now - client.since_s >= GREETING_S]
+        for link in [client.link for client in settled if client.link.is_stranger][:-STRANGERS_MAX]:
+            self._close(link)
+        for client in settled:
+            connection = client.link.connection
+            silent = [call for call in connection.under_way() if not (call.is_answered or call.held)]
+            for call in silent[SILENT_CALLS_MAX:]:
+                if call.stream in client.silent:
+                    connection.fail(call, Status.RESOURCE_EXHAUSTED, "too many calls have sent no request")
+                    client.link.flush()
+            client.silent = {call.stream for call in silent}
 
     async def leave(self) -> None:
         """The node is about to stop: has clients make further calls elsewhere, and waits for those under way,
@@ -220,7 +245,7 @@ class Port:
                 failure = failure_in(error)
                 if failure is None:
                     raise
-                fail(failure.code, failure.text)
+                fail(failure.code, failure.text, failure.trailers)
         if limit.cancelled_caught:
             fail(Status.DEADLINE_EXCEEDED, LATE)
             if trio.current_time() >= limit.deadline:
@@ -231,15 +256,18 @@ class Port:
         """Starts a task that answers a request with JSON, of whose body a piece has come."""
         client = self._open.get(link)
         if client is not None:
-            request = PlainRequest(link, call)
-            request.take(piece, is_end)
-            self._start(self._run_plain, request, client.lanes, end=partial(self._close, link))
+            assert self._plain is not None, "a dialect without no_http needs it"
+            work = self._plain(link, call, client.lanes)
+            assert call.take is not None
+            call.take(piece, is_end)
+            self._start(self._run_plain, call, work, end=partial(self._close, link))
 
-    async def _run_plain(self, request: PlainRequest, lanes: Lanes) -> None:
-        if not request.call.is_over:
+    @staticmethod
+    async def _run_plain(call: Call, work: Callable[[], Awaitable[None]]) -> None:
+        if not call.is_over:
             with trio.CancelScope() as scope:
-                request.call.cancel = scope.cancel
-                await self._json.serve(request, lanes)
+                call.cancel = scope.cancel
+                await work()
 
     @staticmethod
     async def _answer(client: _Client, call: Call, unary: Unary, message: bytes) -> None:
@@ -293,7 +321,7 @@ class Port:
                 await wire.drained()
             if link.sent_bytes - wire.queued_bytes == read:
                 text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
-                log.warning("connection of a client of etcd closed", reason=text)
+                log.warning(f"connection of a client of {self._dialect.name} closed", reason=text)
                 self._close(link)
                 return
             link.push()
@@ -321,7 +349,7 @@ class Port:
     ) -> None:
         """Starts a task. If it fails, ``end`` is called."""
         if self._nursery is not None:  # Else the port is being closed.
-            self._nursery.start_soon(_contain, end, work, arguments)
+            self._nursery.start_soon(_contain, self._what, end, work, arguments)
 
     def _accept(self, stream: Any, host: str) -> None:
         if self._nursery is None or self._left is not None:  # The node stops.
@@ -329,7 +357,9 @@ class Port:
             return
         address = counted_host(host)
         if self.connections >= self._connections_max:
-            self.refused.note_crowded(f"the port for etcd already has {self._connections_max} clients")
+            self.refused.note_crowded(
+                f"the port for {self._dialect.name} already has {self._connections_max} clients"
+            )
             stream.socket.close()
         elif not self._addresses.take(address):
             self.refused.note_crowded(
@@ -347,7 +377,7 @@ class Port:
         try:
             transfer = await accept_secured(
                 stream, self._transfer, credentials, GREETING_S, refused=encode_refusal, accepts_tokens=True,
-                is_for_etcd=True,
+                is_for_etcd=self._dialect.may_use_tls_1_2,
             )
         except BaseException as error:
             self._addresses.release(address)
@@ -380,7 +410,7 @@ class Port:
         wire = SocketLink(
             stream, transfer, poller=self._poller, start=lambda run: self._start(run, end=wire.close)
         )
-        link = Link(wire, caller, self._next, self._direct, self._http, self)
+        link = Link(wire, caller, self._next, self._direct, self._http, self, self._dialect)
         self._next += 1
         self._open[link] = _Client(link, address, user, session)
         if self._nursery is None or self._left is not None:  # The node stops.
@@ -409,7 +439,7 @@ class Port:
     def _ended(self, link: Link, error: BaseException | None) -> None:
         """Nothing more is received for now."""
         if error is not None and not isinstance(error, LinkLost):
-            with Contained(_WHAT, partial(self._close, link)):
+            with Contained(self._what, partial(self._close, link)):
                 raise error
         elif error is not None or not link.is_paused:
             self._close(link)
@@ -428,7 +458,8 @@ class Port:
 
 
 async def _contain(
-    end: Callable[[], object] | None, work: Callable[..., Awaitable[None]], arguments: Sequence[object]
+    what: str, end: Callable[[], object] | None, work: Callable[..., Awaitable[None]],
+    arguments: Sequence[object],
 ) -> None:
-    with Contained(_WHAT, end):
+    with Contained(what, end):
         await work(*arguments)

@@ -1,0 +1,70 @@
+"""``quorate proxy``: serves programs in other languages."""
+
+from __future__ import annotations
+
+import gc
+import signal
+from typing import Annotated
+
+from quorate.ops.cli import logs
+from quorate.ops.cli.arguments import ContextName, Flag, GivenCluster, GivenFile, GivenFileName
+from quorate.ops.cli.program import Parameter
+from quorate.shards.process.tuning import GC_THRESHOLDS
+
+
+def proxy(
+    *, listen: Annotated[str, Parameter(metavar="HOST:PORT|unix:PATH")] = "127.0.0.1:7390",
+    secret_file: GivenFileName | None = None, child: Flag = False,
+    url: Annotated[str | None, Parameter(metavar="URL"), GivenCluster] = None,
+    context: Annotated[ContextName | None, GivenCluster] = None, tls_ca: GivenFileName | None = None,
+    tls_cert: GivenFileName | None = None, tls_key: GivenFileName | None = None,
+    token_file: GivenFile | None = None, log_level: logs.Level | None = None,
+) -> None:
+    """Serve all primitives over gRPC, to programs on this computer.
+
+    Prints "ready: ADDRESS" when it listens, even if the cluster is down. Callers show a secret, and act with
+    the proxy's certificate and token. After TERM it serves on until no session is left. A second TERM stops
+    it at once, and what its programs hold is released after their timeouts.
+
+    Parameters
+    ----------
+    listen
+        A loopback address, or a Unix socket. Port 0 picks a free one.
+    secret_file
+        File with the secret; created if it is missing. Default: $QUORATE_PROXY_SECRET, or the file that
+        $QUORATE_PROXY_SECRET_FILE names.
+    child
+        For client libraries: ignore Ctrl-C, and stop when standard input is closed and no session is left.
+    url
+        Address of the cluster. Default: $QUORATE_URL, or quorate://127.0.0.1:7400.
+    context
+        Name of the cluster, in place of its address. Default: $QUORATE_CONTEXT, or the context in use.
+    tls_ca
+        Certificate of the cluster's CA. Default: $QUORATE_TLS_CA.
+    tls_cert
+        Your certificate. Default: $QUORATE_TLS_CERT.
+    tls_key
+        The key of your certificate. Default: $QUORATE_TLS_KEY.
+    token_file
+        File with your token. Default: $QUORATE_TOKEN, or the file that $QUORATE_TOKEN_FILE names.
+    log_level
+        The lowest level that is logged. Default: info, or warning with --child.
+    """
+    if child:  # The terminal sends these to the program, too. Java only prints its threads at QUIT.
+        signal.signal(signal.SIGINT, signal.SIG_IGN)
+        signal.signal(signal.SIGQUIT, signal.SIG_IGN)
+    gc.set_threshold(*GC_THRESHOLDS)  # It shortens the imports, too.
+    import trio
+
+    from quorate.ops.cli.common import Common
+    from quorate.ops.proxy.listening import listening
+    from quorate.ops.proxy.running import Proxy, run
+    from quorate.ops.proxy.secret import find_secret
+
+    cluster = Common(
+        url=url, context=context, tls_ca=tls_ca, tls_cert=tls_cert, tls_key=tls_key, token_file=token_file
+    )
+    place = Proxy(cluster, find_secret(secret_file))
+    with listening(listen) as (opened, address):
+        logs.configure(log_level or ("warning" if child else "info"))
+        trio.run(run, place, opened, address, child)

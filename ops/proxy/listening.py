@@ -1,0 +1,77 @@
+"""The proxy's socket. It has no TLS, so only this computer may reach it."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from quorate.ops.cli.exits import Failure, UsageError
+from quorate.router.addresses import numeric_address, split_address
+from quorate.shards.process.config import address_text
+
+UNIX: Final = "unix:"
+
+
+@contextmanager
+def listening(address: str) -> Iterator[tuple[socket.socket, str]]:
+    """A listening socket, and the address by which clients reach it. Raises Failure."""
+    with ExitStack() as stack:
+        try:
+            if address.startswith(UNIX):
+                opened = stack.enter_context(_unix(address.removeprefix(UNIX).removeprefix("//")))
+            else:
+                opened = stack.enter_context(_tcp(address))
+                address = address_text(opened.getsockname()[:2])
+        except OSError as error:
+            reason = os.strerror(error.errno).lower() if error.errno else str(error)
+            raise Failure(f"cannot listen at {address}: {reason}; choose another --listen") from None
+        yield opened, address
+
+
+def _tcp(address: str) -> socket.socket:
+    try:
+        host, port = split_address(address)
+    except ValueError:
+        raise UsageError(f"--listen {address}: expected HOST:PORT or unix:PATH") from None
+    if port > 65535:
+        raise UsageError(f"--listen {address}: the port must be from 0 to 65535")
+    number = numeric_address("127.0.0.1" if host == "localhost" else host)
+    if number is None or not number.is_loopback:
+        raise UsageError(
+            f"--listen {address}: the proxy has no TLS, so use 127.0.0.1, [::1] or unix:PATH; "
+            "`quorate serve --grpc` serves other computers"
+        )
+    family = socket.AF_INET if number.version == 4 else socket.AF_INET6
+    return socket.create_server((str(number), port), family=family, backlog=socket.SOMAXCONN)
+
+
+@contextmanager
+def _unix(name: str) -> Iterator[socket.socket]:
+    if not name:
+        raise UsageError("--listen unix: needs a path, as in unix:/run/app/quorate.sock")
+    path = Path(name)
+    if _is_stale(path):
+        path.unlink(missing_ok=True)
+    with socket.socket(socket.AF_UNIX) as opened:
+        opened.bind(name)
+        own = path.stat()
+        try:
+            path.chmod(0o600)  # Nobody can connect before it listens.
+            opened.listen(socket.SOMAXCONN)
+            yield opened
+        finally:
+            with suppress(FileNotFoundError):
+                if os.path.samestat(own, path.stat()):  # Else it is that of a successor.
+                    path.unlink()
+
+
+def _is_stale(path: Path) -> bool:
+    """Whether it is a socket that a killed process has left."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        return path.is_socket() and probe.connect_ex(str(path)) == errno.ECONNREFUSED

@@ -1,0 +1,98 @@
+"""Runs the proxy, until it is told to stop and no program needs it any more."""
+
+from __future__ import annotations
+
+import gc
+import hmac
+import signal
+import socket
+import sys
+from collections.abc import AsyncIterator, Hashable
+from contextlib import AbstractAsyncContextManager
+from typing import Final
+
+import anyio
+import trio
+
+from quorate.ops.cli.common import Common
+from quorate.ops.cli.exits import UsageError
+from quorate.ops.cli.signals import end_of_input, received
+from quorate.router.addresses import parse_url
+from quorate.router.client.client import Client, attach
+from quorate.router.lines import write_line
+from quorate.shards.api.dialect import dialect
+from quorate.shards.api.errors import Unauthenticated
+from quorate.shards.api.service import Service
+from quorate.shards.process.logs import log
+from quorate.shards.process.tuning import raise_descriptor_limit
+from quorate.shards.serving.calls import Peer
+from quorate.shards.serving.port import Port
+
+CONNECTIONS_MAX: Final = 2000
+NO_SECRET: Final = "the proxy's secret is missing or wrong: send it as `authorization: Bearer SECRET`"
+
+
+class Proxy:
+    """The service's ``Place``. All who know the secret count as one caller."""
+
+    def __init__(self, cluster: Common, secret: bytes) -> None:
+        """Raises Failure for a wrong URL, certificate or token. Needs no node."""
+        try:
+            self._url: Final = parse_url(cluster.address)
+            self._identity: Final = cluster.identity()
+        except ValueError as error:
+            raise UsageError(str(error)) from None
+        self._secret: Final = secret
+
+    def doubt(self, peer: Peer) -> str:
+        """Why the caller is a stranger; empty if it is none."""
+        return "" if hmac.compare_digest(peer.token.encode(), self._secret) else NO_SECRET
+
+    async def identify(self, peer: Peer) -> Hashable:
+        """Raises Unauthenticated without the secret."""
+        if text := self.doubt(peer):
+            raise Unauthenticated(text)
+        return "program"
+
+    def connect(
+        self, caller: object, timeout_s: float, namespace: str | None, name: str | None
+    ) -> AbstractAsyncContextManager[Client]:
+        """A client with the proxy's own certificate and token."""
+        return attach(
+            self._url.addresses, session_timeout=timeout_s, name=name, **self._identity,
+            namespace=self._url.namespace if namespace is None else namespace,
+            tell=lambda outage: log.warning(str(outage)),
+        )
+
+    def trouble(self) -> str:
+        """There is none: programs have nowhere else to go, and their sessions outlast an outage."""
+        return ""
+
+
+async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool) -> None:
+    """Serves at a listening socket, which stays open."""
+    service, stop = Service(proxy), trio.Event()
+    port = Port(dialect(proxy.doubt), service.unary, service.streaming, connections_max=CONNECTIONS_MAX)
+    anyio.current_time()  # Loads anyio's part for trio. Later, that would count as a node's time to answer.
+    raise_descriptor_limit()
+    gc.freeze()
+    with received(signal.SIGTERM, signal.SIGHUP, *([] if is_child else [signal.SIGINT])) as signals:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_follow_signals, signals, stop, nursery.cancel_scope)
+            if is_child:
+                nursery.start_soon(end_of_input, stop.set)
+            await nursery.start(service.run)
+            await nursery.start(port.run, [trio.SocketListener(trio.socket.from_stdlib_socket(opened.dup()))])
+            write_line(sys.stdout, f"ready: {address}")
+            await stop.wait()
+            await service.unused()
+            await port.leave()
+            nursery.cancel_scope.cancel()
+
+
+async def _follow_signals(signals: AsyncIterator[int], stop: trio.Event, scope: trio.CancelScope) -> None:
+    await anext(signals)
+    log.info("the proxy stops when no session is left; a second signal stops it now")
+    stop.set()
+    await anext(signals)
+    scope.cancel()

@@ -1,0 +1,20 @@
+"""etcd's words and limits, for its port."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.shards.etcd.wire.refusals import STOPPED, TOO_MANY_REQUESTS
+from quorate.shards.etcd.wire.weights import Weight, check_parts
+from quorate.shards.serving.dialect import Dialect
+
+
+def _weigh(path: bytes, message: bytes) -> tuple[int, bool]:
+    weight = Weight(path, message)
+    return weight.entries, weight.is_local
+
+
+ETCD: Final = Dialect(
+    "etcd", stopped=STOPPED, overloaded=TOO_MANY_REQUESTS, urgent=(b"/LeaseKeepAlive", b"/lease/keepalive"),
+    weigh=_weigh, check=check_parts, direct_read=b"/etcdserverpb.KV/Range", may_use_tls_1_2=True,
+)
