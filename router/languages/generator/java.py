@@ -1,5 +1,434 @@
-"""Writes the typed methods of the client."""
+"""Writes the typed part of the Java client: a class for each service, record and kind of error."""
+
+from __future__ import annotations
+
+import html
+import re
+import textwrap
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Final
+
+from quorate.router.languages.generator.specification import commented
+from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
+
+ROOT: Final = FILE.parent / "java" / "src" / "generated"
+SHELVES: Final = {"errors": ("a-o", "p-z"), "handles": ("a-l", "m-z"), "records": ("a-e", "f-l", "m-z")}
+"""Folders that are divided by initials, to keep them small. pom.xml names each folder."""
+HEAD: Final = "// Do not edit: `make generated` writes this file from the Python handles.\npackage quorate;\n"
+IMPORTS: Final = (
+    "com.fasterxml.jackson.core.type.TypeReference", "java.time.Duration", "java.util.Collection",
+    "java.util.List", "java.util.Map", "java.util.Optional", "java.util.concurrent.CompletableFuture",
+    "java.util.function.Consumer", "java.util.function.Function", "java.util.function.UnaryOperator",
+)
+SCALARS: Final = {
+    "bool": ("Boolean", "Codec.BOOL"), "int": ("Long", "Codec.INT"), "str": ("String", "Codec.STR"),
+    "bytes": ("byte[]", "Codec.BYTES"), "seconds": ("Duration", "Codec.SECONDS"), "key": ("K", "k"),
+    "value": ("V", "v"), "position": ("String", "Codec.STR"), "held": ("Held", "Codec.HELD"),
+}
+"""The Java type of each, and its codec."""
+UNBOXED: Final = {"Boolean": "boolean", "Long": "long", "Void": "void"}
+RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
+ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail"})
+"""Methods of grants after which the program no longer holds them."""
+
+_COMPUTE: Final = """\
+/**
+ * Stores the function's result, and returns it. The function gets the present value, or null if there is
+ * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
+ */
+public V compute(%sUnaryOperator<V> function, Option... options) {
+    Duration limit = new Options("compute", options).take("timeout", Codec.SECONDS);
+    while (true) {
+        var old = entry(%sOption.read(ReadLevel.LINEARIZABLE), Option.timeout(limit)).orElse(null);
+        V value = function.apply(old == null ? null : old.value());
+        if (%s) {
+            return value;
+        }
+    }
+}
+"""
+_OF_MAPS: Final = _COMPUTE % (
+    "K key, ", "key, ",
+    "old == null ? putIfAbsent(key, value, options) : replace(key, value, old.revision(), options)",
+)
+BY_HAND: Final = {
+    "Map": _OF_MAPS, "SortedMap": _OF_MAPS,
+    "Value": _COMPUTE % ("", "", "replace(value, old == null ? 0 : old.revision(), options)"),
+    "WorkQueue": """\
+/**
+ * Takes one task after another, until an interrupt or an error ends that with an exception. It outlasts lost
+ * sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the task
+ * is tried again after {@code retryIn}. The options are those of {@code take}.
+ */
+public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
+    while (true) {
+        try (var task = take(options)) {
+            try {
+                if (task.isValid()) worker.accept(task);
+            } catch (RuntimeException error) {
+                if (Thread.currentThread().isInterrupted()) throw error;
+                Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
+                task.fail(Option.retryIn(retryIn));
+            }
+            if (task.isValid()) task.complete();
+        } catch (OutcomeUnknownException | SessionLostException error) {
+            Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
+        }
+    }
+}
+""",
+    "Membership": """\
+/**
+ * Receives one message after another, and acknowledges each with the handler's reply, until an interrupt, an
+ * error or the membership's end stops that with an exception.
+ */
+public void serve(Function<V, V> handler) {
+    while (true) {
+        var message = receive();
+        acknowledge(message.number(), Option.reply(handler.apply(message.value())));
+    }
+}
+""",
+}
+"""Methods that take functions, which the API cannot carry."""
 
 
-def files(schema):
-    return {}
+def files(schema: Schema) -> dict[Path, str]:
+    """The text of each file."""
+    found = {}
+    for folder, name, text in _Writer(schema).classes():
+        initial = name.removeprefix("Distributed")[0].lower()
+        shelf = next((f"-{one}" for one in SHELVES.get(folder, ()) if initial <= one[-1]), "")
+        imports = "".join(f"import {one};\n" for one in IMPORTS if re.search(rf"\b{one.split('.')[-1]}\b", text))
+        found[ROOT / (folder + shelf) / "quorate" / f"{name}.java"] = _join((HEAD, imports, text), "\n")
+    return found
+
+
+def _join(parts: Iterable[str], between: str = ", ") -> str:
+    return between.join(filter(None, parts))
+
+
+def _name(name: str) -> str:
+    return RESERVED.get(name) or name[0] + camel(name)[1:]
+
+
+def _exception(kind: str) -> str:
+    return f"{kind.removesuffix('Error') or 'Quorate'}Exception"
+
+
+def _angled(variables: str) -> str:
+    return f"<{_join(variables)}>" if variables else ""
+
+
+def _codecs(variables: str) -> list[str]:
+    return [f"Codec<{one}> {one.lower()}" for one in variables]
+
+
+def _block(head: str, *members: str) -> str:
+    body = _join((one and one.rstrip("\n") + "\n" for one in members), "\n")
+    return f"{head} {{\n{textwrap.indent(body, '    ')}}}\n"
+
+
+class _Writer:
+    def __init__(self, schema: Schema) -> None:
+        self.messages: Final = schema.messages
+        self.services: Final = {one.name: one for one in schema.services if one.target}
+        self.errors: Final = schema.errors | {"TimedOut": "Cancelled"}
+        self.options: Final[dict[str, set[str]]] = {}
+        """The types that each option has in the methods written so far."""
+
+    def classes(self) -> Iterator[tuple[str, str, str]]:
+        """The folder, name and text of each."""
+        for name, service in self.services.items():
+            folder = "grants" if service.target == "HeldTarget" else "handles"
+            yield folder, self.class_name(name), self.service(service)
+        for name, message in self.messages.items():
+            if message.role in ("record", "union", "event"):
+                yield "events" if message.role == "event" else "records", name, self.record(message)
+        for kind, parent in self.errors.items():
+            name = _exception(kind)
+            yield "errors", name, f"/** An error of the kind {{@code {kind}}}. */\n" + _block(
+                f"public class {name} extends {_exception(parent)}",
+                "private static final long serialVersionUID = 1;", "/** Makes one, as for a test. */\n"
+                + _block(f"public {name}(String message, Retry retry)", f'this("{kind}", message, retry);'),
+                _block(f"{name}(String kind, String message, Retry retry)", "super(kind, message, retry);"),
+            )
+        yield "client", "Wire", self.wire()
+        yield "client", "Option", self.option_class()
+
+    # --- Names and types ------------------------------------------------------------------------------
+
+    def class_name(self, name: str) -> str:
+        if name in self.services and self.services[name].parent == "Client":
+            return f"Distributed{name}"
+        return "Primitives" if name == "Client" else name
+
+    def reached(self, name: str, seen: set[str]) -> set[str]:
+        """Adds all types that a service or message uses."""
+        if name not in seen:
+            seen.add(name)
+            for field in self.messages[name].fields if name in self.messages else ():
+                self.reached(field.type, seen)
+            for method in self.services[name].methods if name in self.services else ():
+                for field in self.messages[method.request].fields[1:] + self.messages[method.response].fields:
+                    self.reached(field.type, seen)
+        return seen
+
+    def variables(self, name: str) -> str:
+        used = self.reached(name, set())
+        return "K" * ("key" in used) + "V" * ("value" in used)
+
+    def type(self, name: str) -> str:
+        if name in SCALARS:
+            return SCALARS[name][0]
+        if name in self.messages and self.messages[name].role == "pair":
+            return f"Map.Entry<{_join(self.type(one.type) for one in self.messages[name].fields)}>"
+        return self.class_name(name) + _angled(self.variables(name))
+
+    def field_type(self, field: Field, *, is_argument: bool = False) -> str:
+        one = self.type(field.type)
+        return {
+            "one": UNBOXED.get(one, one), "optional": one, "dict": one.replace("Map.Entry", "Map", 1),
+            "list": f"Collection<? extends {one}>" if is_argument else f"List<{one}>",
+        }[field.label]
+
+    def codec(self, name: str) -> str:
+        return SCALARS[name][1] if name in SCALARS else f"Wire.of{name}({_join(self.variables(name).lower())})"
+
+    def read(self, field: Field) -> str:
+        return f"in.{field.label}({field.number}, {self.codec(field.type)})"
+
+    def doc(self, text: str, tags: Iterable[str] = ()) -> str:
+        def code(found: re.Match[str]) -> str:
+            word = re.sub(r"\b[a-z][a-z_]*\b", lambda it: _name(it[0]), found[1])
+            return f"<code>{self.class_name(word)}</code>"
+
+        def marked(part: str) -> str:
+            part = html.escape(part, quote=False).replace("*/", "*&#47;").replace("@", "&#64;")
+            part = re.sub(r"`+([^`]+)`+", code, part).replace("\\", "&#92;").replace("Fails with", "Throws")
+            return re.sub(r"(?<=[\w,][ >])[A-Z]\w+", lambda it: _exception(it[0]) if it[0] in self.errors else it[0], part)
+
+        body = _join((marked(part.strip()) for part in text.split("\n\n")), "\n\n<p>")
+        lines = commented(_join((body, *(f"@{marked(tag)}" for tag in tags)), "\n\n"), " * ", 102)
+        return f"/**\n{lines} */\n" if lines else ""
+
+    def signature(self, fields: list[Field], doc: str, *more: str) -> tuple[str, list[str]]:
+        """The comment of a method, and its parameters before the options."""
+        required = [one for one in fields if one.label != "optional"]
+        optional = [one for one in fields if one.label == "optional"]
+        for one in optional:
+            kind = "Object" if self.variables(one.type) else self.type(one.type)
+            self.options.setdefault(_name(one.name), set()).add(UNBOXED.get(kind, kind))
+        names = _join((*(f"`{one.name}` ({self.type(one.type)})" for one in optional), *more)) or "none"
+        tags = [*(f"param {_name(one.name)} {one.doc}" for one in required if one.doc), f"param options {names}"]
+        parameters = [f"{self.field_type(one, is_argument=True)} {_name(one.name)}" for one in required]
+        return self.doc(doc, tags), parameters
+
+    def argument(self, field: Field, splits: str = "", *, is_inherited: bool = False) -> str:
+        name, start = _name(field.name), f"{field.number}, {self.codec(field.type)}"
+        if field.label == "optional" or is_inherited:
+            return f'.option({start}, "{name}")'
+        if field.label == "one":
+            return f'.put({start}, {name}, "{name}")'
+        ends = f".ends({name})" * (field.type == "held")
+        members = name + ".entrySet()" * (field.label == "dict")
+        return f"{ends}.{'split' if field.name == splits else 'putAll'}({start}, {members})"
+
+    # --- Services -------------------------------------------------------------------------------------
+
+    def service(self, service: Service) -> str:
+        name, variables = self.class_name(service.name), self.variables(service.name)
+        head = f"public {'final ' * (service.name != 'Client')}class {self.type(service.name)}"
+        state = [f"private final {one};" for one in _codecs(variables)]
+        setup = [f"this.{one} = {one};" for one in variables.lower()]
+        members = [text for one in self.services.values() if one.parent == service.name for text in self.openers(one)]
+        if service.target == "HeldTarget":
+            held, until, *own = self.messages[service.name].fields
+            head, first = f"{head} extends Held", "Fields in"
+            state.append("private final Fields fields;")
+            setup = [f"super(in.session, {self.read(held)}, {self.read(until)});", "fields = in;", *setup]
+            members += [  # They decode late, so that a task with a bad value still reaches its worker.
+                self.doc(one.doc) + _block(
+                    f"public {self.field_type(one)} {_name(one.name)}()",
+                    f"return fields.decode(in -> {self.read(one)});",
+                ) for one in own
+            ]
+        else:
+            first = "Request.Target target"
+            state.append(f"final {first};")
+            setup.append("this.target = target;")
+        forms = [self.forms(service, one) for one in service.methods if one.request != "ClientServiceTransactRequest"]
+        members += [*(one[0] for one in forms), BY_HAND.get(service.name, "")]
+        for at, view, getter, doc in (
+            (1, "Async", "async", "The same calls, with futures for their results."),
+            (2, "Steps", "step", "The same calls, as steps of a transaction. It refuses those that wait."),
+        ):
+            members += [
+                self.doc(doc) + _block(f"public {view} {getter}()", f"return new {view}();"),
+                self.doc(doc)
+                + _block(f"public final class {view}", f"private {view}() {{}}", *(one[at] for one in forms)),
+            ]
+        make = _block(f"{name}({_join((first, *_codecs(variables)))})", "\n".join(setup))
+        doc = "Opens primitives by name, without I/O." if service.name == "Client" else service.doc
+        return self.doc(doc) + _block(head, "\n".join(state), make, *members)
+
+    def openers(self, service: Service) -> Iterator[str]:
+        inherited = {one.name for one in self.messages[self.services[service.parent].target].fields}
+        fields = self.messages[service.target].fields[1:]
+        doc, parameters = self.signature([one for one in fields if one.name not in inherited], service.doc)
+        name, variables = _name(service.opener), self.variables(service.name)
+        new = "".join(one for one in variables if one not in self.variables(service.parent))
+        chain = "".join(f"\n    {self.argument(one, is_inherited=one.name in inherited)}" for one in fields)
+        for token, getter in (("Class", ""), ("TypeReference", ".getType()"))[: 1 + ("V" in new)]:
+            tokens = {"K": ("Class<K> keyType", "keyType"), "V": (f"{token}<V> valueType", f"valueType{getter}")}
+            listed = _join((*parameters, *(tokens[one][0] for one in new), "Option... options"))
+            yield doc + _block(
+                _join(("public", _angled(new), self.type(service.name), f"{name}({listed})"), " "),
+                "".join(f"{_codecs(one)[0]} = target.link().values.codec({tokens[one][1]});\n" for one in new)
+                + f'var opened = new Request(target, "{name}", null, options){chain};\n'
+                + f"return new {self.type(service.name)}({_join(('opened.target()', *variables.lower()))});",
+            )
+
+    def request(self, service: Service, method: Method, result: str) -> str:
+        fields = self.messages[method.request].fields[1:]
+        is_read = any(one.name == "read" for one in fields)
+        mode = {"taking": "TAKE", "pulling": "PULL", "plain": "READ" if is_read else "WRITE"}.get(method.kind, "READ")
+        chain = [f'new Request(target, "{service.path(method)}", Request.Mode.{mode}, options)']
+        chain += [self.argument(one, method.splits) for one in fields]
+        if service.target == "HeldTarget":
+            chain += [
+                f".ends(List.of({service.name}.this))" * (method.name in ENDING),
+                ".limits(limit)" * (method.name == "extend"), ".falseIfLost()" * (result == "Boolean"),
+            ]
+        return _join(chain, "\n    ")
+
+    def result(self, method: Method) -> tuple[str, str]:
+        """Its type, and the expression that reads it."""
+        field = next(iter(self.messages[method.response].fields), None)
+        if field is None:
+            return "Void", "null"
+        if field.label == "optional" and method.kind != "watching":
+            return f"Optional<{self.type(field.type)}>", f"Optional.ofNullable({self.read(field)})"
+        if field.label == "one":
+            return self.type(field.type), f"in.sum({field.number})" if method.splits else self.read(field)
+        return self.field_type(field), self.read(field)
+
+    def forms(self, service: Service, method: Method) -> tuple[str, str, str]:
+        """A method that blocks, one that returns a future, and one that returns a step."""
+        fields = self.messages[method.request].fields[1:]
+        doc, parameters = self.signature(fields, method.doc, "`timeout`")
+        parameters.append("Option... options")
+        result, read = self.result(method)
+        request = self.request(service, method, result)
+
+        def form(returns: str, body: str) -> str:
+            head = f"public {returns} {_name(method.name)}({_join(parameters)})"
+            return doc + _block(head, f"{'return ' * (returns != 'void')}{body};")
+
+        if method.kind == "watching":
+            asked = {one.name: one.number for one in fields}
+            told = next(one.number for one in self.messages[method.response].fields if one.name == "position")
+            starts = (asked[one] for one in ("position", "initial", "revision") if one in asked)
+            numbers = _join(map(str, (told, asked["position"], *starts)))
+            return form(f"Watch<{result}>", f"new Watch<>({request},\n    in -> {read}, {numbers})"), "", ""
+        if method.kind in ("listing", "pulling"):
+            return form(f"Cursor<{result}>", f"new Cursor<>({request},\n    in -> {read})"), "", ""
+        step = f"step().{_name(method.name)}({_join(one.split()[-1] for one in parameters)})"
+        step += ".bounded()" * (method.name in ("release", "resign"))
+        return (
+            form(UNBOXED.get(result, result), f"{step}.call()"),
+            form(f"CompletableFuture<{result}>", f"{step}.start()"),
+            form(f"Step<{result}>", f"{request}\n    .step(in -> {read})"),
+        )
+
+    # --- Messages -------------------------------------------------------------------------------------
+
+    def record(self, message: Message) -> str:
+        fields, own = message.fields, self.type(message.name)
+        components = ",".join(f"\n    {self.field_type(one)} {_name(one.name)}" for one in fields)
+        tags = [
+            f"param {_name(one.name)} {one.doc}{' Null if absent.' * (one.label == 'optional')}"
+            for one in fields if one.doc or one.label == "optional"
+        ]
+        inputs: set[str] = set()
+        for one in self.messages.values():
+            if one.role == "request":
+                self.reached(one.name, inputs)
+        factories = self.factories(message) if message.name in inputs else ()
+        doc = self.doc(message.doc or f"The message `{message.name}`.", tags)
+        return doc + _block(f"public record {own}({components}\n)", *factories)
+
+    def factories(self, message: Message) -> Iterator[str]:
+        fields, own = message.fields, self.type(message.name)
+        static = _join(("public static", _angled(self.variables(message.name)), own), " ")
+        if message.role == "union":
+            for field in fields:
+                value = "true" if field.type == "bool" else _name(field.name)
+                made = f"new {own}({_join(value if one is field else 'null' for one in fields)});"
+                yield self.doc(field.doc or f"One that is a `{field.name}`.") + (
+                    f"public static final {own} {field.name.upper()} = {made}" if field.type == "bool"
+                    else _block(f"{static} {value}({self.type(field.type)} {value})", f"return {made}")
+                )
+        elif any(one.label == "optional" for one in fields):
+            doc, parameters = self.signature(fields, "Makes one. The options give its other components.")
+            values = _join((
+                f'given.take("{_name(one.name)}", {"null" if self.variables(one.type) else self.codec(one.type)})'
+                if one.label == "optional" else _name(one.name) for one in fields
+            ), ",\n    ")
+            yield doc + _block(
+                f"{static} of({_join((*parameters, 'Option... options'))})",
+                f'var given = new Options("{message.name}", options);\n'
+                f"return given.allTaken(new {own}(\n    {values}));",
+            )
+
+    def message_codec(self, message: Message) -> str:
+        own, variables, is_pair = self.type(message.name), self.variables(message.name), message.role == "pair"
+        write, read = "null", f"new {own}({_join(('in', *variables.lower()))})"
+        if message.role != "held":
+            write = "(out, it) -> out"
+            for one in message.fields:
+                put = {"one": "put", "optional": "putPresent"}.get(one.label, "putAll")
+                get = f"{_name('get_' * is_pair + one.name)}(){'.entrySet()' * (one.label == 'dict')}"
+                write += f"\n        .{put}({one.number}, {self.codec(one.type)}, it.{get})"
+            parts = ",".join(f"\n        {self.read(one)}" for one in message.fields)
+            read = f"Codec.pair({parts})" if is_pair else f"new {own}({parts})"
+        head = f"Codec<{own}> of{message.name}({_join(_codecs(variables))})"
+        body = f"return Codec.message(\n    {write},\n    in -> {read});"
+        return _block(_join(("static", _angled(variables), head), " "), body)
+
+    def wire(self) -> str:
+        target, steps = self.messages["ClientServiceTransactRequest"].fields[:2]
+        numbers = {"TARGET": target, "STEPS": steps, "RESULT": self.messages["ClientServiceTransactResponse"].fields[0]}
+        for name, message in self.messages.items():
+            if message.role == "session" or name == "HeldTarget":
+                prefix = re.sub(r"\B(?=[A-Z])", "_", name.removeprefix("SessionService"))
+                numbers |= {f"{prefix}_{one.name}".upper(): one for one in message.fields}
+        cases = "".join(f'    case "{one}" -> new {_exception(one)}(message, retry);\n' for one in self.errors)
+        cases += "    default -> new QuorateException(kind, message, retry);\n"
+        roles = ("record", "union", "event", "pair", "held")
+        return self.doc("The numbers of the session's fields, and the codecs of other messages.") + _block(
+            "final class Wire", "".join(f"static final int {key} = {one.number};\n" for key, one in numbers.items()),
+            _block(
+                "static QuorateException error(String kind, String message, Retry retry)",
+                f"return switch (kind) {{\n{cases}}};",
+            ),
+            *(self.message_codec(one) for one in self.messages.values() if one.role in roles),
+        )
+
+    def option_class(self) -> str:
+        def factory(name: str, kind: str, doc: str) -> str:
+            head = f"public static Option {name}({kind} {name})"
+            return self.doc(doc) + _block(head, f'return new Option("{name}", {name});')
+
+        doc = "An optional argument. Each method lists its own, and throws InvalidArgument for any other."
+        return self.doc(doc) + _block(
+            "public final class Option", "final String name;\nfinal Object value;",
+            _block("private Option(String name, Object value)", "this.name = name;\nthis.value = value;"),
+            factory("timeout", "Duration", "Gives the call up after this time, with TimedOut."),
+            *(
+                factory(name, kind, f"The argument `{name}`, which each method that has it describes.")
+                for name, kinds in sorted(self.options.items())
+                for kind in (["Object"] if "Object" in kinds else sorted(kinds))
+            ),
+        )

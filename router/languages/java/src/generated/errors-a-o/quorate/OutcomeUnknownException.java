@@ -1,0 +1,16 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/** An error of the kind {@code OutcomeUnknown}. */
+public class OutcomeUnknownException extends QuorateException {
+    private static final long serialVersionUID = 1;
+
+    /** Makes one, as for a test. */
+    public OutcomeUnknownException(String message, Retry retry) {
+        this("OutcomeUnknown", message, retry);
+    }
+
+    OutcomeUnknownException(String kind, String message, Retry retry) {
+        super(kind, message, retry);
+    }
+}

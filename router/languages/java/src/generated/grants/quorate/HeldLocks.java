@@ -1,0 +1,102 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * Several locks that this client holds until it releases them together, or loses the lease of one.
+ *
+ * <p>Each lock has its own fencing token: send <code>held.tokens[name]</code> to the resource that
+ * the lock <code>name</code> protects. <code>token</code> is only the highest of them. The next
+ * holder of one of the locks may get a lower one, which a resource that has seen <code>token</code>
+ * would reject.
+ */
+public final class HeldLocks extends Held {
+    private final Fields fields;
+
+    HeldLocks(Fields in) {
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        fields = in;
+    }
+
+    /**
+     * The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
+     * which must reject lower tokens: a client may be paused and act after its lease was lost.
+     */
+    public long token() {
+        return fields.decode(in -> in.one(3, Codec.INT));
+    }
+
+    /**
+     * The fencing token of each lock, by its name.
+     */
+    public Map<String, Long> tokens() {
+        return fields.decode(in -> in.dict(4, Wire.ofStrIntPair()));
+    }
+
+    /**
+     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     *
+     * <p>If the call is cancelled, the release goes on in the background.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean release(Option... options) {
+        return step().release(options).bounded().call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> release(Option... options) {
+            return step().release(options).bounded().start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> release(Option... options) {
+            return new Request(target, "/quorate.v1.HeldLocksService/Release", Request.Mode.WRITE, options)
+                .ends(List.of(HeldLocks.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+    }
+}

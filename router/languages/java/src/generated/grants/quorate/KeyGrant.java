@@ -1,0 +1,89 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * The lock of a key that this client holds; see <code>Grant</code>.
+ */
+public final class KeyGrant extends Held {
+    private final Fields fields;
+
+    KeyGrant(Fields in) {
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        fields = in;
+    }
+
+    /**
+     * The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
+     * which must reject lower tokens: a client may be paused and act after its lease was lost.
+     */
+    public long token() {
+        return fields.decode(in -> in.one(3, Codec.INT));
+    }
+
+    /**
+     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     *
+     * <p>If the call is cancelled, the release goes on in the background.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean release(Option... options) {
+        return step().release(options).bounded().call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> release(Option... options) {
+            return step().release(options).bounded().start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> release(Option... options) {
+            return new Request(target, "/quorate.v1.KeyGrantService/Release", Request.Mode.WRITE, options)
+                .ends(List.of(KeyGrant.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+    }
+}

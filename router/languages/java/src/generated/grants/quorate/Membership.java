@@ -1,0 +1,251 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Function;
+
+/**
+ * The membership of this client, until it leaves or loses its lease.
+ */
+public final class Membership<K, V> extends Held {
+    private final Codec<K> k;
+    private final Codec<V> v;
+    private final Fields fields;
+
+    Membership(Fields in, Codec<K> k, Codec<V> v) {
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        fields = in;
+        this.k = k;
+        this.v = v;
+    }
+
+    /**
+     * The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
+     * which must reject lower tokens: a client may be paused and act after its lease was lost.
+     */
+    public long token() {
+        return fields.decode(in -> in.one(3, Codec.INT));
+    }
+
+    /**
+     * The member's id.
+     */
+    public K id() {
+        return fields.decode(in -> in.one(4, k));
+    }
+
+    /**
+     * Leaves the group at once, without a grace period; the same as <code>release</code>. Messages that
+     * wait for this member are not delivered.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean leave(Option... options) {
+        return step().leave(options).call();
+    }
+
+    /**
+     * Replaces the metadata. Throws SessionLostException if the lease is lost, and
+     * <code>MembershipEndedException</code> after <code>leave</code>, as the methods below do.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void update(V metadata, Option... options) {
+        step().update(metadata, options).call();
+    }
+
+    /**
+     * Waits for the next message to this member or to any, and returns it.
+     *
+     * <p>Acknowledge it when it is handled. If this client dies or leaves before, a message to any member
+     * goes to another one, and a message to this member waits until it comes back within its grace
+     * period. So a message may be handled twice. A cancelled call leaves the message to the next one.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Message<V> receive(Option... options) {
+        return step().receive(options).call();
+    }
+
+    /**
+     * Tells the sender that the message with this number is handled, with a reply of at most 64 KiB.
+     * Returns false if the sender no longer waits.
+     *
+     * @param options <code>reply</code> (V), <code>timeout</code>
+     */
+    public boolean acknowledge(long message, Option... options) {
+        return step().acknowledge(message, options).call();
+    }
+
+    /**
+     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     *
+     * <p>If the call is cancelled, the release goes on in the background.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean release(Option... options) {
+        return step().release(options).bounded().call();
+    }
+
+    /**
+     * Receives one message after another, and acknowledges each with the handler's reply, until an interrupt, an
+     * error or the membership's end stops that with an exception.
+     */
+    public void serve(Function<V, V> handler) {
+        while (true) {
+            var message = receive();
+            acknowledge(message.number(), Option.reply(handler.apply(message.value())));
+        }
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Leaves the group at once, without a grace period; the same as <code>release</code>. Messages that
+         * wait for this member are not delivered.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> leave(Option... options) {
+            return step().leave(options).start();
+        }
+
+        /**
+         * Replaces the metadata. Throws SessionLostException if the lease is lost, and
+         * <code>MembershipEndedException</code> after <code>leave</code>, as the methods below do.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> update(V metadata, Option... options) {
+            return step().update(metadata, options).start();
+        }
+
+        /**
+         * Waits for the next message to this member or to any, and returns it.
+         *
+         * <p>Acknowledge it when it is handled. If this client dies or leaves before, a message to any member
+         * goes to another one, and a message to this member waits until it comes back within its grace
+         * period. So a message may be handled twice. A cancelled call leaves the message to the next one.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Message<V>> receive(Option... options) {
+            return step().receive(options).start();
+        }
+
+        /**
+         * Tells the sender that the message with this number is handled, with a reply of at most 64 KiB.
+         * Returns false if the sender no longer waits.
+         *
+         * @param options <code>reply</code> (V), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> acknowledge(long message, Option... options) {
+            return step().acknowledge(message, options).start();
+        }
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> release(Option... options) {
+            return step().release(options).bounded().start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Leaves the group at once, without a grace period; the same as <code>release</code>. Messages that
+         * wait for this member are not delivered.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> leave(Option... options) {
+            return new Request(target, "/quorate.v1.MembershipService/Leave", Request.Mode.WRITE, options)
+                .ends(List.of(Membership.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Replaces the metadata. Throws SessionLostException if the lease is lost, and
+         * <code>MembershipEndedException</code> after <code>leave</code>, as the methods below do.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> update(V metadata, Option... options) {
+            return new Request(target, "/quorate.v1.MembershipService/Update", Request.Mode.WRITE, options)
+                .put(2, v, metadata, "metadata")
+                .step(in -> null);
+        }
+
+        /**
+         * Waits for the next message to this member or to any, and returns it.
+         *
+         * <p>Acknowledge it when it is handled. If this client dies or leaves before, a message to any member
+         * goes to another one, and a message to this member waits until it comes back within its grace
+         * period. So a message may be handled twice. A cancelled call leaves the message to the next one.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Message<V>> receive(Option... options) {
+            return new Request(target, "/quorate.v1.MembershipService/Receive", Request.Mode.TAKE, options)
+                .step(in -> in.one(1, Wire.ofMessage(v)));
+        }
+
+        /**
+         * Tells the sender that the message with this number is handled, with a reply of at most 64 KiB.
+         * Returns false if the sender no longer waits.
+         *
+         * @param options <code>reply</code> (V), <code>timeout</code>
+         */
+        public Step<Boolean> acknowledge(long message, Option... options) {
+            return new Request(target, "/quorate.v1.MembershipService/Acknowledge", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, message, "message")
+                .option(3, v, "reply")
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> release(Option... options) {
+            return new Request(target, "/quorate.v1.MembershipService/Release", Request.Mode.WRITE, options)
+                .ends(List.of(Membership.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+    }
+}

@@ -1,0 +1,228 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A task that this worker has until it finishes it or loses its lease.
+ */
+public final class Task<V> extends Held {
+    private final Codec<V> v;
+    private final Fields fields;
+
+    Task(Fields in, Codec<V> v) {
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        fields = in;
+        this.v = v;
+    }
+
+    /**
+     * The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
+     * which must reject lower tokens: a client may be paused and act after its lease was lost.
+     */
+    public long token() {
+        return fields.decode(in -> in.one(3, Codec.INT));
+    }
+
+    /**
+     * The task's number, which <code>submit</code> returned.
+     */
+    public long id() {
+        return fields.decode(in -> in.one(4, Codec.INT));
+    }
+
+    /**
+     * 1 when the task is tried for the first time.
+     */
+    public long attempt() {
+        return fields.decode(in -> in.one(5, Codec.INT));
+    }
+
+    /**
+     * What the task was submitted with.
+     */
+    public long priority() {
+        return fields.decode(in -> in.one(6, Codec.INT));
+    }
+
+    /**
+     * What the task was submitted with; a <code>UnreadableException</code> if another client sent bytes
+     * that are no value.
+     */
+    public V value() {
+        return fields.decode(in -> in.one(7, v));
+    }
+
+    /**
+     * Removes the task from the queue. Returns false if the worker does not have it any more.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean complete(Option... options) {
+        return step().complete(options).call();
+    }
+
+    /**
+     * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
+     * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
+     * it any more.
+     *
+     * @param options <code>retryIn</code> (Duration), <code>timeout</code>
+     */
+    public boolean fail(Option... options) {
+        return step().fail(options).call();
+    }
+
+    /**
+     * Sets a new time limit, in seconds from now; nothing: no limit. Returns false if the worker does not
+     * have the task any more.
+     *
+     * @param limit Infinite: never.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean extend(Duration limit, Option... options) {
+        return step().extend(limit, options).call();
+    }
+
+    /**
+     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     *
+     * <p>If the call is cancelled, the release goes on in the background.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean release(Option... options) {
+        return step().release(options).bounded().call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Removes the task from the queue. Returns false if the worker does not have it any more.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> complete(Option... options) {
+            return step().complete(options).start();
+        }
+
+        /**
+         * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
+         * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
+         * it any more.
+         *
+         * @param options <code>retryIn</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> fail(Option... options) {
+            return step().fail(options).start();
+        }
+
+        /**
+         * Sets a new time limit, in seconds from now; nothing: no limit. Returns false if the worker does not
+         * have the task any more.
+         *
+         * @param limit Infinite: never.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> extend(Duration limit, Option... options) {
+            return step().extend(limit, options).start();
+        }
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> release(Option... options) {
+            return step().release(options).bounded().start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Removes the task from the queue. Returns false if the worker does not have it any more.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> complete(Option... options) {
+            return new Request(target, "/quorate.v1.TaskService/Complete", Request.Mode.WRITE, options)
+                .ends(List.of(Task.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Ends this attempt. The task is tried again after <code>retryIn</code> seconds. It becomes a dead
+         * letter if that is nothing, or if it has no attempts left. Returns false if the worker does not have
+         * it any more.
+         *
+         * @param options <code>retryIn</code> (Duration), <code>timeout</code>
+         */
+        public Step<Boolean> fail(Option... options) {
+            return new Request(target, "/quorate.v1.TaskService/Fail", Request.Mode.WRITE, options)
+                .option(2, Codec.SECONDS, "retryIn")
+                .ends(List.of(Task.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Sets a new time limit, in seconds from now; nothing: no limit. Returns false if the worker does not
+         * have the task any more.
+         *
+         * @param limit Infinite: never.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> extend(Duration limit, Option... options) {
+            return new Request(target, "/quorate.v1.TaskService/Extend", Request.Mode.WRITE, options)
+                .put(2, Codec.SECONDS, limit, "limit")
+                .limits(limit)
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> release(Option... options) {
+            return new Request(target, "/quorate.v1.TaskService/Release", Request.Mode.WRITE, options)
+                .ends(List.of(Task.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+    }
+}

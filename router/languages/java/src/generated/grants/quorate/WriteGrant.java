@@ -1,0 +1,127 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A lock that this client holds for writing, until it releases it, downgrades it or loses its lease.
+ */
+public final class WriteGrant extends Held {
+    private final Fields fields;
+
+    WriteGrant(Fields in) {
+        super(in.session, in.one(1, Codec.INT), in.one(2, Codec.INT));
+        fields = in;
+    }
+
+    /**
+     * The fencing token, higher than all earlier ones. Send it with each request to the guarded resource,
+     * which must reject lower tokens: a client may be paused and act after its lease was lost.
+     */
+    public long token() {
+        return fields.decode(in -> in.one(3, Codec.INT));
+    }
+
+    /**
+     * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
+     * Returns false if it was already lost or released.
+     *
+     * <p>The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean downgrade(Option... options) {
+        return step().downgrade(options).call();
+    }
+
+    /**
+     * Releases it and waits for the cluster. Returns false if it was already lost or released.
+     *
+     * <p>If the call is cancelled, the release goes on in the background.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean release(Option... options) {
+        return step().release(options).bounded().call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
+         * Returns false if it was already lost or released.
+         *
+         * <p>The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> downgrade(Option... options) {
+            return step().downgrade(options).start();
+        }
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> release(Option... options) {
+            return step().release(options).bounded().start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Keeps the lock for reading only, so that other readers get it, too. No writer gets it in between.
+         * Returns false if it was already lost or released.
+         *
+         * <p>The token stays the same. If the call is cancelled, the downgrade goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> downgrade(Option... options) {
+            return new Request(target, "/quorate.v1.WriteGrantService/Downgrade", Request.Mode.WRITE, options)
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Releases it and waits for the cluster. Returns false if it was already lost or released.
+         *
+         * <p>If the call is cancelled, the release goes on in the background.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> release(Option... options) {
+            return new Request(target, "/quorate.v1.WriteGrantService/Release", Request.Mode.WRITE, options)
+                .ends(List.of(WriteGrant.this))
+                .falseIfLost()
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+    }
+}

@@ -1,0 +1,240 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
+ * generator is deleted, the next one of its name goes on behind them.
+ *
+ * <p>The handle fetches <code>block</code> ids at once, by default 1,000, and <code>next</code>
+ * returns most of them without waiting for the cluster. So keep the handle. Ids that it has not
+ * returned are lost with it, and ids of several clients are not in the order of the calls.
+ */
+public final class DistributedIdGenerator {
+    final Request.Target target;
+
+    DistributedIdGenerator(Request.Target target) {
+        this.target = target;
+    }
+
+    /**
+     * Returns an id that no other call gets.
+     *
+     * @param options <code>timeout</code>
+     */
+    public long next(Option... options) {
+        return step().next(options).call();
+    }
+
+    /**
+     * Always waits for the cluster.
+     *
+     * @param options <code>timeout</code>
+     */
+    public IdRange take(long count, Option... options) {
+        return step().take(count, options).call();
+    }
+
+    /**
+     * Returns the highest id that any client has taken, or 0 if there is none. Clients may not have used
+     * it yet.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public long last(Option... options) {
+        return step().last(options).call();
+    }
+
+    /**
+     * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean exists(Option... options) {
+        return step().exists(options).call();
+    }
+
+    /**
+     * Deletes the primitive and its contents. Returns whether this call did it.
+     *
+     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean delete(Option... options) {
+        return step().delete(options).call();
+    }
+
+    /**
+     * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+     * exist.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<String> position(Option... options) {
+        return step().position(options).call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Returns an id that no other call gets.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Long> next(Option... options) {
+            return step().next(options).start();
+        }
+
+        /**
+         * Always waits for the cluster.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<IdRange> take(long count, Option... options) {
+            return step().take(count, options).start();
+        }
+
+        /**
+         * Returns the highest id that any client has taken, or 0 if there is none. Clients may not have used
+         * it yet.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Long> last(Option... options) {
+            return step().last(options).start();
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(Option... options) {
+            return step().exists(options).start();
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> delete(Option... options) {
+            return step().delete(options).start();
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<String>> position(Option... options) {
+            return step().position(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Returns an id that no other call gets.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Long> next(Option... options) {
+            return new Request(target, "/quorate.v1.IdGeneratorService/Next", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Always waits for the cluster.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<IdRange> take(long count, Option... options) {
+            return new Request(target, "/quorate.v1.IdGeneratorService/Take", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, count, "count")
+                .step(in -> in.one(1, Wire.ofIdRange()));
+        }
+
+        /**
+         * Returns the highest id that any client has taken, or 0 if there is none. Clients may not have used
+         * it yet.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Long> last(Option... options) {
+            return new Request(target, "/quorate.v1.IdGeneratorService/Last", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> exists(Option... options) {
+            return new Request(target, "/quorate.v1.IdGeneratorService/Exists", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> delete(Option... options) {
+            return new Request(target, "/quorate.v1.IdGeneratorService/Delete", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<String>> position(Option... options) {
+            return new Request(target, "/quorate.v1.IdGeneratorService/Position", Request.Mode.WRITE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
+        }
+    }
+}

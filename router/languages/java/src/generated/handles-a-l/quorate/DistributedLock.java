@@ -1,0 +1,285 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * One holder at a time among all clients of the cluster, first come, first served.
+ *
+ * <p>Only the fencing token, <code>grant.token</code>, protects a resource outside the cluster: send
+ * it along, and have the resource reject lower tokens.
+ *
+ * <p><code>delay</code> protects resources that do not check tokens: if the client's session ends
+ * before the release, the lock stays closed for this many seconds. A client that was cut off has that
+ * time to notice.
+ */
+public final class DistributedLock {
+    final Request.Target target;
+
+    DistributedLock(Request.Target target) {
+        this.target = target;
+    }
+
+    /**
+     * Returns the holder of the lock, or nothing. <code>read</code> sets how fresh the answer must be.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<Holder> holder(Option... options) {
+        return step().holder(options).call();
+    }
+
+    /**
+     * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
+     * ends.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public long waiting(Option... options) {
+        return step().waiting(options).call();
+    }
+
+    /**
+     * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean exists(Option... options) {
+        return step().exists(options).call();
+    }
+
+    /**
+     * Deletes the primitive and its contents. Returns whether this call did it.
+     *
+     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean delete(Option... options) {
+        return step().delete(options).call();
+    }
+
+    /**
+     * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+     * exist.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<String> position(Option... options) {
+        return step().position(options).call();
+    }
+
+    /**
+     * Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
+     *
+     * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+     * many clients wait. A cancelled call leaves neither a waiter nor a grant behind, which may take up
+     * to a second.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Grant acquire(Option... options) {
+        return step().acquire(options).call();
+    }
+
+    /**
+     * Returns the grant if the lock is free, or nothing if another client holds it or waits for it. A
+     * cancelled call leaves no grant behind.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<Grant> tryAcquire(Option... options) {
+        return step().tryAcquire(options).call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Returns the holder of the lock, or nothing. <code>read</code> sets how fresh the answer must be.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Holder>> holder(Option... options) {
+            return step().holder(options).start();
+        }
+
+        /**
+         * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
+         * ends.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Long> waiting(Option... options) {
+            return step().waiting(options).start();
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(Option... options) {
+            return step().exists(options).start();
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> delete(Option... options) {
+            return step().delete(options).start();
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<String>> position(Option... options) {
+            return step().position(options).start();
+        }
+
+        /**
+         * Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
+         *
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many clients wait. A cancelled call leaves neither a waiter nor a grant behind, which may take up
+         * to a second.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Grant> acquire(Option... options) {
+            return step().acquire(options).start();
+        }
+
+        /**
+         * Returns the grant if the lock is free, or nothing if another client holds it or waits for it. A
+         * cancelled call leaves no grant behind.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Grant>> tryAcquire(Option... options) {
+            return step().tryAcquire(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Returns the holder of the lock, or nothing. <code>read</code> sets how fresh the answer must be.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<Holder>> holder(Option... options) {
+            return new Request(target, "/quorate.v1.LockService/Holder", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofHolder())));
+        }
+
+        /**
+         * Returns how many calls wait for the lock. Calls of a client that is gone count until its session
+         * ends.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Long> waiting(Option... options) {
+            return new Request(target, "/quorate.v1.LockService/Waiting", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> exists(Option... options) {
+            return new Request(target, "/quorate.v1.LockService/Exists", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> delete(Option... options) {
+            return new Request(target, "/quorate.v1.LockService/Delete", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<String>> position(Option... options) {
+            return new Request(target, "/quorate.v1.LockService/Position", Request.Mode.WRITE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
+        }
+
+        /**
+         * Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
+         *
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many clients wait. A cancelled call leaves neither a waiter nor a grant behind, which may take up
+         * to a second.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Grant> acquire(Option... options) {
+            return new Request(target, "/quorate.v1.LockService/Acquire", Request.Mode.TAKE, options)
+                .step(in -> in.one(1, Wire.ofGrant()));
+        }
+
+        /**
+         * Returns the grant if the lock is free, or nothing if another client holds it or waits for it. A
+         * cancelled call leaves no grant behind.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<Grant>> tryAcquire(Option... options) {
+            return new Request(target, "/quorate.v1.LockService/TryAcquire", Request.Mode.TAKE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofGrant())));
+        }
+    }
+}

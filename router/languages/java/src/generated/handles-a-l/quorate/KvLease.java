@@ -1,0 +1,157 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A lease of a key space. The entries that were put with it are removed when it ends: up to 150 of
+ * them at one moment, more in parts.
+ *
+ * <p>A lease without a time to live lasts as long as this client's session, so the entries show that
+ * the program is alive.
+ *
+ * <p>A lease with a time to live ends that long after the last <code>renew</code>, whatever happens
+ * to this client. After an outage of the cluster, such as a change of leaders, that time starts
+ * again, up to five minutes. <code>state</code> and <code>lost</code> then say what the last call
+ * found, and <code>remaining</code> is 0: ask <code>info</code>.
+ */
+public final class KvLease<K> {
+    private final Codec<K> k;
+    final Request.Target target;
+
+    KvLease(Request.Target target, Codec<K> k) {
+        this.k = k;
+        this.target = target;
+    }
+
+    /**
+     * Starts the time to live again. Returns false if the lease has ended. A lease without a time to live
+     * needs no renewal.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean renew(Option... options) {
+        return step().renew(options).call();
+    }
+
+    /**
+     * Ends the lease and waits until all its entries are removed; the same as <code>release</code>.
+     * Returns false if it had ended.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean revoke(Option... options) {
+        return step().revoke(options).call();
+    }
+
+    /**
+     * Returns how long the lease lasts, or nothing if it has ended.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<LeaseInfo> info(Option... options) {
+        return step().info(options).call();
+    }
+
+    /**
+     * Iterates over the keys of the entries that end with the lease, in order.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<K> keys(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.KvLeaseService/Keys", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, k));
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Starts the time to live again. Returns false if the lease has ended. A lease without a time to live
+         * needs no renewal.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> renew(Option... options) {
+            return step().renew(options).start();
+        }
+
+        /**
+         * Ends the lease and waits until all its entries are removed; the same as <code>release</code>.
+         * Returns false if it had ended.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> revoke(Option... options) {
+            return step().revoke(options).start();
+        }
+
+        /**
+         * Returns how long the lease lasts, or nothing if it has ended.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<LeaseInfo>> info(Option... options) {
+            return step().info(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Starts the time to live again. Returns false if the lease has ended. A lease without a time to live
+         * needs no renewal.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> renew(Option... options) {
+            return new Request(target, "/quorate.v1.KvLeaseService/Renew", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Ends the lease and waits until all its entries are removed; the same as <code>release</code>.
+         * Returns false if it had ended.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> revoke(Option... options) {
+            return new Request(target, "/quorate.v1.KvLeaseService/Revoke", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns how long the lease lasts, or nothing if it has ended.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<LeaseInfo>> info(Option... options) {
+            return new Request(target, "/quorate.v1.KvLeaseService/Info", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofLeaseInfo())));
+        }
+    }
+}

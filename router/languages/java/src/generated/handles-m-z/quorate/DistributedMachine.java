@@ -1,0 +1,239 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.Collection;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A replicated state machine of your own class; see <code>StateMachine</code>.
+ *
+ * <p><code>kind</code> is the class, or its name, which stands for its version 1;
+ * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
+ * MODULE</code>. The first call creates the machine. With a class of a higher <code>VERSION</code>
+ * than the machine's, the first call upgrades it, once all nodes know that version. Without
+ * <code>kind</code> you use the machine as it is.
+ *
+ * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+ * the session lives, a command takes effect exactly once, however often the client has to send it.
+ * <code>CommandRefusedException</code> has the reason that the machine gave. <code>read</code> sets
+ * how fresh the answer to a query must be; the default is the handle's level.
+ */
+public final class DistributedMachine<K, V> {
+    private final Codec<K> k;
+    private final Codec<V> v;
+    final Request.Target target;
+
+    DistributedMachine(Request.Target target, Codec<K> k, Codec<V> v) {
+        this.k = k;
+        this.v = v;
+        this.target = target;
+    }
+
+    /**
+     * Runs the command with this name, and returns its result.
+     *
+     * @param options <code>timeout</code>
+     */
+    public V call(String command, Collection<? extends V> arguments, Option... options) {
+        return step().call(command, arguments, options).call();
+    }
+
+    /**
+     * Returns the result of the query with this name, or nothing if the machine does not exist.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public V ask(String query, Collection<? extends V> arguments, Option... options) {
+        return step().ask(query, arguments, options).call();
+    }
+
+    /**
+     * Watches what the machine emits from now on. All events are of the kind <code>put</code>. The
+     * options are those of <code>watch</code>.
+     *
+     * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
+     * <code>progress</code> (Boolean), <code>timeout</code>
+     */
+    public Watch<MachineEvent<K, V>> watch(Option... options) {
+        return new Watch<>(new Request(target, "/quorate.v1.MachineService/Watch", Request.Mode.READ, options)
+            .option(2, k, "key")
+            .option(3, k, "prefix")
+            .option(4, Codec.STR, "position")
+            .option(5, Codec.BOOL, "progress"),
+            in -> in.optional(1, Wire.ofMachineEvent(k, v)), 2, 4, 4);
+    }
+
+    /**
+     * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean exists(Option... options) {
+        return step().exists(options).call();
+    }
+
+    /**
+     * Deletes the primitive and its contents. Returns whether this call did it.
+     *
+     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean delete(Option... options) {
+        return step().delete(options).call();
+    }
+
+    /**
+     * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+     * exist.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<String> position(Option... options) {
+        return step().position(options).call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Runs the command with this name, and returns its result.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<V> call(String command, Collection<? extends V> arguments, Option... options) {
+            return step().call(command, arguments, options).start();
+        }
+
+        /**
+         * Returns the result of the query with this name, or nothing if the machine does not exist.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<V> ask(String query, Collection<? extends V> arguments, Option... options) {
+            return step().ask(query, arguments, options).start();
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(Option... options) {
+            return step().exists(options).start();
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> delete(Option... options) {
+            return step().delete(options).start();
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<String>> position(Option... options) {
+            return step().position(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Runs the command with this name, and returns its result.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<V> call(String command, Collection<? extends V> arguments, Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Call", Request.Mode.WRITE, options)
+                .put(2, Codec.STR, command, "command")
+                .putAll(3, v, arguments)
+                .step(in -> in.one(1, v));
+        }
+
+        /**
+         * Returns the result of the query with this name, or nothing if the machine does not exist.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<V> ask(String query, Collection<? extends V> arguments, Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Ask", Request.Mode.READ, options)
+                .put(2, Codec.STR, query, "query")
+                .putAll(3, v, arguments)
+                .option(4, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, v));
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> exists(Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Exists", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> delete(Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Delete", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<String>> position(Option... options) {
+            return new Request(target, "/quorate.v1.MachineService/Position", Request.Mode.WRITE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
+        }
+    }
+}

@@ -1,0 +1,1006 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.UnaryOperator;
+
+/**
+ * Entries by key, shared by all clients.
+ *
+ * <p>Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are
+ * nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
+ * zone, at most 1 MiB encoded and 16 deep. Anything else fails with InvalidArgumentException, or
+ * TooLargeException, before it is sent.
+ *
+ * <p>Dicts keep the order of their keys. Where values are compared, that order does not matter, and
+ * 1, 1.0 and true differ.
+ *
+ * <p>Other clients may store bytes that are no value, or no key. <code>get</code> then fails with
+ * <code>UnreadableException</code>. Listings, watches and <code>getMany</code> go on and give an
+ * <code>UnreadableException</code> in the place of the value or key. Such an entry can be removed,
+ * and its value replaced, like any other.
+ *
+ * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
+ * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
+ * about one entry are linearizable. A call about several entries is atomic within a partition at
+ * most.
+ *
+ * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
+ * time: an entry never expires early, but may be seen a little longer. Putting the entry again
+ * without <code>ttl</code> makes it permanent.
+ *
+ * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
+ * disappears for all clients when this client is closed or loses its lease with the entry's group;
+ * watches then report <code>expired</code>. The client keeps the lease alive until this handle
+ * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
+ * lost meanwhile.
+ *
+ * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
+ * advisory: clients that do not ask for it can still change the entry.
+ *
+ * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+ * the session lives, a write takes effect exactly once, however often the client has to send it.
+ * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ */
+public final class DistributedMap<K, V> {
+    private final Codec<K> k;
+    private final Codec<V> v;
+    final Request.Target target;
+
+    DistributedMap(Request.Target target, Codec<K> k, Codec<V> v) {
+        this.k = k;
+        this.v = v;
+        this.target = target;
+    }
+
+    /**
+     * The lock of one key of a map.
+     *
+     * @param options none
+     */
+    public KeyLock lock(K key, Option... options) {
+        var opened = new Request(target, "lock", null, options)
+            .option(2, Codec.STR, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read")
+            .put(8, k, key, "key");
+        return new KeyLock(opened.target());
+    }
+
+    /**
+     * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
+     * if the stored bytes are no value.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<V> get(K key, Option... options) {
+        return step().get(key, options).call();
+    }
+
+    /**
+     * Returns the entry of <code>key</code> with its revisions and expiry, or nothing.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<Entry<V>> entry(K key, Option... options) {
+        return step().entry(key, options).call();
+    }
+
+    /**
+     * Returns whether <code>key</code> has an entry.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public boolean contains(K key, Option... options) {
+        return step().contains(key, options).call();
+    }
+
+    /**
+     * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
+     * this client's session; see <code>DistributedMap</code>.
+     *
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     */
+    public long put(K key, V value, Option... options) {
+        return step().put(key, value, options).call();
+    }
+
+    /**
+     * Sets the entry and returns the one it replaced, or nothing.
+     *
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     */
+    public Optional<Entry<V>> getAndPut(K key, V value, Option... options) {
+        return step().getAndPut(key, value, options).call();
+    }
+
+    /**
+     * Sets the entry if there is none. Returns whether it did.
+     *
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     */
+    public boolean putIfAbsent(K key, V value, Option... options) {
+        return step().putIfAbsent(key, value, options).call();
+    }
+
+    /**
+     * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+     *
+     * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+     */
+    public boolean replace(K key, V value, long revision, Option... options) {
+        return step().replace(key, value, revision, options).call();
+    }
+
+    /**
+     * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
+     * whether it did. Both values together may have 1 MiB encoded.
+     *
+     * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
+     * the cluster finds another value, the client reads the entry to be sure, which takes one more round
+     * trip.
+     *
+     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     */
+    public boolean compareAndSet(K key, V old, V updated, Option... options) {
+        return step().compareAndSet(key, old, updated, options).call();
+    }
+
+    /**
+     * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
+     * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+     *
+     * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
+     */
+    public boolean remove(K key, Option... options) {
+        return step().remove(key, options).call();
+    }
+
+    /**
+     * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
+     * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+     * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
+     * removed the entry.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<V> pop(K key, Option... options) {
+        return step().pop(key, options).call();
+    }
+
+    /**
+     * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
+     * nothing if there is no entry.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<Duration> ttl(K key, Option... options) {
+        return step().ttl(key, options).call();
+    }
+
+    /**
+     * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
+     * value. Returns false if there is no entry.
+     *
+     * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
+     * longer ends with it.
+     *
+     * @param ttl Infinite: never.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean setTtl(K key, Duration ttl, Option... options) {
+        return step().setTtl(key, ttl, options).call();
+    }
+
+    /**
+     * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
+     * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+     * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
+     * 64 bits; then nothing changes.
+     *
+     * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+     */
+    public long increment(K key, Option... options) {
+        return step().increment(key, options).call();
+    }
+
+    /**
+     * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
+     * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
+     * like a key.
+     *
+     * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
+     * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
+     * expires or is put again. Throws InvalidArgumentException if the value is no int.
+     *
+     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     */
+    public Added addOnce(K key, K member, Option... options) {
+        return step().addOnce(key, member, options).call();
+    }
+
+    /**
+     * Waits until each of these keys has had an entry, and returns the values that it found.
+     *
+     * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
+     * that share their prefix. It may miss an entry that is removed again at once.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Map<K, V> waitFor(Collection<? extends K> keys, Option... options) {
+        return step().waitFor(keys, options).call();
+    }
+
+    /**
+     * Waits until at least one key no longer has the revision that is given for it, where 0 means no
+     * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+     *
+     * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
+     * watches keys as <code>waitFor</code> does.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Map<K, Entry<V>> waitForChange(Map<K, Long> revisions, Option... options) {
+        return step().waitForChange(revisions, options).call();
+    }
+
+    /**
+     * Returns the number of entries. Each partition is counted at its own moment.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public long size(Option... options) {
+        return step().size(options).call();
+    }
+
+    /**
+     * Removes all entries. Each partition is cleared at its own moment.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void clear(Option... options) {
+        step().clear(options).call();
+    }
+
+    /**
+     * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
+     * 256 KiB of one partition is read at one moment.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Map<K, V> getMany(Collection<? extends K> keys, Option... options) {
+        return step().getMany(keys, options).call();
+    }
+
+    /**
+     * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
+     * partition, and is atomic. If the call fails, some commands may have taken effect.
+     *
+     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     */
+    public void putMany(Map<K, V> items, Option... options) {
+        step().putMany(items, options).call();
+    }
+
+    /**
+     * Iterates over keys and values, in no particular order. Each page of up to 1,000 entries and 256 KiB
+     * of one partition is read at one moment. An entry that exists throughout comes exactly once; one
+     * that is put or removed meanwhile may be missing.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<Map.Entry<K, V>> items(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.MapService/Items", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, Wire.ofKeyValuePair(k, v)));
+    }
+
+    /**
+     * Iterates over the keys; see <code>items</code>.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<K> keys(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.MapService/Keys", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, k));
+    }
+
+    /**
+     * Iterates over the values; see <code>items</code>.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<V> values(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.MapService/Values", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, v));
+    }
+
+    /**
+     * Watches the changes from now on.
+     *
+     * <p>- <code>key</code> or <code>prefix</code> limit the events to a key, or to keys of that type
+     * with this prefix. Events that concern all keys always come.
+     *
+     * <p>- <code>position</code> continues where another watch stopped, or after what a client has seen.
+     *
+     * <p>- <code>initial</code> first lists the existing entries as <code>listed</code> events, then
+     * continues without gap or repetition. Changes of keys that are already listed may come in between.
+     *
+     * <p>- <code>previous</code> adds the values that were replaced.
+     *
+     * <p>- <code>progress</code> adds a <code>progress</code> event after the listing, even if that is
+     * empty, and, at most once a second, when <code>position</code> has moved on without an event.
+     *
+     * <p>A watch does not create the primitive. If there is none, it waits for its creation and begins
+     * with the first event.
+     *
+     * @param options <code>key</code> (K), <code>prefix</code> (K), <code>position</code> (String),
+     * <code>initial</code> (Boolean), <code>previous</code> (Boolean), <code>progress</code> (Boolean),
+     * <code>timeout</code>
+     */
+    public Watch<MapEvent<K, V>> watch(Option... options) {
+        return new Watch<>(new Request(target, "/quorate.v1.MapService/Watch", Request.Mode.READ, options)
+            .option(2, k, "key")
+            .option(3, k, "prefix")
+            .option(4, Codec.STR, "position")
+            .option(5, Codec.BOOL, "initial")
+            .option(6, Codec.BOOL, "previous")
+            .option(7, Codec.BOOL, "progress"),
+            in -> in.optional(1, Wire.ofMapEvent(k, v)), 2, 4, 4, 5);
+    }
+
+    /**
+     * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean exists(Option... options) {
+        return step().exists(options).call();
+    }
+
+    /**
+     * Deletes the primitive and its contents. Returns whether this call did it.
+     *
+     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean delete(Option... options) {
+        return step().delete(options).call();
+    }
+
+    /**
+     * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+     * exist.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<String> position(Option... options) {
+        return step().position(options).call();
+    }
+
+    /**
+     * Stores the function's result, and returns it. The function gets the present value, or null if there is
+     * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
+     */
+    public V compute(K key, UnaryOperator<V> function, Option... options) {
+        Duration limit = new Options("compute", options).take("timeout", Codec.SECONDS);
+        while (true) {
+            var old = entry(key, Option.read(ReadLevel.LINEARIZABLE), Option.timeout(limit)).orElse(null);
+            V value = function.apply(old == null ? null : old.value());
+            if (old == null ? putIfAbsent(key, value, options) : replace(key, value, old.revision(), options)) {
+                return value;
+            }
+        }
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
+         * if the stored bytes are no value.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<V>> get(K key, Option... options) {
+            return step().get(key, options).start();
+        }
+
+        /**
+         * Returns the entry of <code>key</code> with its revisions and expiry, or nothing.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Entry<V>>> entry(K key, Option... options) {
+            return step().entry(key, options).start();
+        }
+
+        /**
+         * Returns whether <code>key</code> has an entry.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> contains(K key, Option... options) {
+            return step().contains(key, options).start();
+        }
+
+        /**
+         * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
+         * this client's session; see <code>DistributedMap</code>.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public CompletableFuture<Long> put(K key, V value, Option... options) {
+            return step().put(key, value, options).start();
+        }
+
+        /**
+         * Sets the entry and returns the one it replaced, or nothing.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Entry<V>>> getAndPut(K key, V value, Option... options) {
+            return step().getAndPut(key, value, options).start();
+        }
+
+        /**
+         * Sets the entry if there is none. Returns whether it did.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> putIfAbsent(K key, V value, Option... options) {
+            return step().putIfAbsent(key, value, options).start();
+        }
+
+        /**
+         * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> replace(K key, V value, long revision, Option... options) {
+            return step().replace(key, value, revision, options).start();
+        }
+
+        /**
+         * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
+         * whether it did. Both values together may have 1 MiB encoded.
+         *
+         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
+         * the cluster finds another value, the client reads the entry to be sure, which takes one more round
+         * trip.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> compareAndSet(K key, V old, V updated, Option... options) {
+            return step().compareAndSet(key, old, updated, options).start();
+        }
+
+        /**
+         * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
+         * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+         *
+         * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> remove(K key, Option... options) {
+            return step().remove(key, options).start();
+        }
+
+        /**
+         * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
+         * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+         * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
+         * removed the entry.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<V>> pop(K key, Option... options) {
+            return step().pop(key, options).start();
+        }
+
+        /**
+         * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
+         * nothing if there is no entry.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Duration>> ttl(K key, Option... options) {
+            return step().ttl(key, options).start();
+        }
+
+        /**
+         * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
+         * value. Returns false if there is no entry.
+         *
+         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
+         * longer ends with it.
+         *
+         * @param ttl Infinite: never.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> setTtl(K key, Duration ttl, Option... options) {
+            return step().setTtl(key, ttl, options).start();
+        }
+
+        /**
+         * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
+         * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+         * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
+         * 64 bits; then nothing changes.
+         *
+         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+         */
+        public CompletableFuture<Long> increment(K key, Option... options) {
+            return step().increment(key, options).start();
+        }
+
+        /**
+         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
+         * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
+         * like a key.
+         *
+         * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
+         * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
+         * expires or is put again. Throws InvalidArgumentException if the value is no int.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Added> addOnce(K key, K member, Option... options) {
+            return step().addOnce(key, member, options).start();
+        }
+
+        /**
+         * Waits until each of these keys has had an entry, and returns the values that it found.
+         *
+         * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
+         * that share their prefix. It may miss an entry that is removed again at once.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Map<K, V>> waitFor(Collection<? extends K> keys, Option... options) {
+            return step().waitFor(keys, options).start();
+        }
+
+        /**
+         * Waits until at least one key no longer has the revision that is given for it, where 0 means no
+         * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+         *
+         * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
+         * watches keys as <code>waitFor</code> does.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Map<K, Entry<V>>> waitForChange(Map<K, Long> revisions, Option... options) {
+            return step().waitForChange(revisions, options).start();
+        }
+
+        /**
+         * Returns the number of entries. Each partition is counted at its own moment.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Long> size(Option... options) {
+            return step().size(options).start();
+        }
+
+        /**
+         * Removes all entries. Each partition is cleared at its own moment.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> clear(Option... options) {
+            return step().clear(options).start();
+        }
+
+        /**
+         * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
+         * 256 KiB of one partition is read at one moment.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Map<K, V>> getMany(Collection<? extends K> keys, Option... options) {
+            return step().getMany(keys, options).start();
+        }
+
+        /**
+         * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
+         * partition, and is atomic. If the call fails, some commands may have taken effect.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Void> putMany(Map<K, V> items, Option... options) {
+            return step().putMany(items, options).start();
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(Option... options) {
+            return step().exists(options).start();
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> delete(Option... options) {
+            return step().delete(options).start();
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<String>> position(Option... options) {
+            return step().position(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Returns the value of <code>key</code>, or nothing if there is no entry. Throws UnreadableException
+         * if the stored bytes are no value.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<V>> get(K key, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Get", Request.Mode.READ, options)
+                .put(2, k, key, "key")
+                .option(3, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, v)));
+        }
+
+        /**
+         * Returns the entry of <code>key</code> with its revisions and expiry, or nothing.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<Entry<V>>> entry(K key, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Entry", Request.Mode.READ, options)
+                .put(2, k, key, "key")
+                .option(3, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
+        }
+
+        /**
+         * Returns whether <code>key</code> has an entry.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Boolean> contains(K key, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Contains", Request.Mode.READ, options)
+                .put(2, k, key, "key")
+                .option(3, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Sets the entry and returns its new revision. With <code>session</code>, the entry lives as long as
+         * this client's session; see <code>DistributedMap</code>.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public Step<Long> put(K key, V value, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Put", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, v, value, "value")
+                .option(4, Codec.SECONDS, "ttl")
+                .option(5, Codec.BOOL, "session")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Sets the entry and returns the one it replaced, or nothing.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public Step<Optional<Entry<V>>> getAndPut(K key, V value, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/GetAndPut", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, v, value, "value")
+                .option(4, Codec.SECONDS, "ttl")
+                .option(5, Codec.BOOL, "session")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
+        }
+
+        /**
+         * Sets the entry if there is none. Returns whether it did.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public Step<Boolean> putIfAbsent(K key, V value, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/PutIfAbsent", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, v, value, "value")
+                .option(4, Codec.SECONDS, "ttl")
+                .option(5, Codec.BOOL, "session")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Sets the entry if its value still has <code>revision</code>. Returns whether it did.
+         *
+         * @param options <code>ttl</code> (Duration), <code>session</code> (Boolean), <code>timeout</code>
+         */
+        public Step<Boolean> replace(K key, V value, long revision, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Replace", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, v, value, "value")
+                .put(4, Codec.INT, revision, "revision")
+                .option(5, Codec.SECONDS, "ttl")
+                .option(6, Codec.BOOL, "session")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Sets the entry to <code>updated</code> if there is one and its value is <code>old</code>. Returns
+         * whether it did. Both values together may have 1 MiB encoded.
+         *
+         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
+         * the cluster finds another value, the client reads the entry to be sure, which takes one more round
+         * trip.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public Step<Boolean> compareAndSet(K key, V old, V updated, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/CompareAndSet", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, v, old, "old")
+                .put(4, v, updated, "updated")
+                .option(5, Codec.SECONDS, "ttl")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Removes the entry if there is one. With <code>value</code> or <code>revision</code>, only if the
+         * entry has them. Returns whether it did. Dicts are compared as by <code>compareAndSet</code>.
+         *
+         * @param options <code>revision</code> (Long), <code>value</code> (V), <code>timeout</code>
+         */
+        public Step<Boolean> remove(K key, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Remove", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .option(3, Codec.INT, "revision")
+                .option(4, v, "value")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Removes the entry and returns its value, or nothing if there is none, at one moment: of several
+         * callers, one gets the value. If the stored bytes are no value, the entry is removed all the same,
+         * and UnreadableException is raised. A call that is cancelled, or fails without an outcome, may have
+         * removed the entry.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<V>> pop(K key, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Pop", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .step(in -> Optional.ofNullable(in.optional(1, v)));
+        }
+
+        /**
+         * Returns in how many seconds the entry expires: infinity if it stays, or ends with a session;
+         * nothing if there is no entry.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<Duration>> ttl(K key, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Ttl", Request.Mode.READ, options)
+                .put(2, k, key, "key")
+                .option(3, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.SECONDS)));
+        }
+
+        /**
+         * Lets the entry expire <code>ttl</code> seconds from now, or never with nothing, and keeps its
+         * value. Returns false if there is no entry.
+         *
+         * <p>The entry gets a new revision, watches report a <code>put</code>, and an entry of a session no
+         * longer ends with it.
+         *
+         * @param ttl Infinite: never.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> setTtl(K key, Duration ttl, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/SetTtl", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, Codec.SECONDS, ttl, "ttl")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Adds <code>n</code>, which may be negative, to the entry's int and returns the sum. A missing entry
+         * counts as 0; without <code>create</code> it fails with NotFoundException. The expiry stays. Throws
+         * InvalidArgumentException if the value is no int, and OverflowRefusedException if the sum is beyond
+         * 64 bits; then nothing changes.
+         *
+         * @param options <code>n</code> (Long), <code>create</code> (Boolean), <code>timeout</code>
+         */
+        public Step<Long> increment(K key, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Increment", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .option(3, Codec.INT, "n")
+                .option(4, Codec.BOOL, "create")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Adds 1 to the entry's int, unless the entry has counted <code>member</code> before. So it counts
+         * the parts of a job that are done, even if a part reports twice. A member is a str, bytes or int,
+         * like a key.
+         *
+         * <p>A missing entry counts as 0. With <code>ttl</code>, a new member lets the entry expire that many
+         * seconds from now; otherwise the expiry stays. The entry forgets its members when it is removed,
+         * expires or is put again. Throws InvalidArgumentException if the value is no int.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public Step<Added> addOnce(K key, K member, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/AddOnce", Request.Mode.WRITE, options)
+                .put(2, k, key, "key")
+                .put(3, k, member, "member")
+                .option(4, Codec.SECONDS, "ttl")
+                .step(in -> in.one(1, Wire.ofAdded()));
+        }
+
+        /**
+         * Waits until each of these keys has had an entry, and returns the values that it found.
+         *
+         * <p>It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all
+         * that share their prefix. It may miss an entry that is removed again at once.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Map<K, V>> waitFor(Collection<? extends K> keys, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/WaitFor", Request.Mode.WRITE, options)
+                .putAll(2, k, keys)
+                .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
+        }
+
+        /**
+         * Waits until at least one key no longer has the revision that is given for it, where 0 means no
+         * entry. Returns the keys that it found changed, each with its entry, or nothing if that is gone.
+         *
+         * <p>It returns at once if a key has changed already, so no change between two calls is missed. It
+         * watches keys as <code>waitFor</code> does.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Map<K, Entry<V>>> waitForChange(Map<K, Long> revisions, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/WaitForChange", Request.Mode.WRITE, options)
+                .putAll(2, Wire.ofKeyIntPair(k), revisions.entrySet())
+                .step(in -> in.dict(1, Wire.ofKeyEntryPair(k, v)));
+        }
+
+        /**
+         * Returns the number of entries. Each partition is counted at its own moment.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Long> size(Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Size", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Removes all entries. Each partition is cleared at its own moment.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> clear(Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Clear", Request.Mode.WRITE, options)
+                .step(in -> null);
+        }
+
+        /**
+         * Returns the values of those <code>keys</code> that have entries. Each page of up to 1,000 keys and
+         * 256 KiB of one partition is read at one moment.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Map<K, V>> getMany(Collection<? extends K> keys, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/GetMany", Request.Mode.READ, options)
+                .split(2, k, keys)
+                .option(3, Wire.ofReadLevel(), "read")
+                .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
+        }
+
+        /**
+         * Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
+         * partition, and is atomic. If the call fails, some commands may have taken effect.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public Step<Void> putMany(Map<K, V> items, Option... options) {
+            return new Request(target, "/quorate.v1.MapService/PutMany", Request.Mode.WRITE, options)
+                .split(2, Wire.ofKeyValuePair(k, v), items.entrySet())
+                .option(3, Codec.SECONDS, "ttl")
+                .step(in -> null);
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> exists(Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Exists", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> delete(Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Delete", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<String>> position(Option... options) {
+            return new Request(target, "/quorate.v1.MapService/Position", Request.Mode.WRITE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
+        }
+    }
+}

@@ -1,0 +1,327 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * A number of permits for all clients of the cluster, such as ten connections to a database.
+ *
+ * <p><code>permits</code> is their number if this call creates the semaphore; without it there is
+ * one. Another handle must give the same number or none. <code>resize</code> changes the number
+ * later. Handles may then give the first number, the present one or none.
+ *
+ * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
+ * task may hold several grants, and only the grant itself releases its permits.
+ */
+public final class DistributedSemaphore {
+    final Request.Target target;
+
+    DistributedSemaphore(Request.Target target) {
+        this.target = target;
+    }
+
+    /**
+     * Waits until this many permits are free and no earlier call waits for some, and takes them.
+     *
+     * <p>Throws TooFewPermitsException if the semaphore has fewer in all, SessionLostException if the
+     * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
+     * leaves neither a request nor a grant behind, which may take up to a second.
+     *
+     * @param options <code>permits</code> (Long), <code>timeout</code>
+     */
+    public Permit acquire(Option... options) {
+        return step().acquire(options).call();
+    }
+
+    /**
+     * Takes this many permits, or returns nothing if fewer are free or other calls wait. A cancelled call
+     * leaves no grant behind.
+     *
+     * @param options <code>permits</code> (Long), <code>timeout</code>
+     */
+    public Optional<Permit> tryAcquire(Option... options) {
+        return step().tryAcquire(options).call();
+    }
+
+    /**
+     * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
+     * waits for more than there are now fails with TooFewPermitsException when its turn comes.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void resize(long permits, Option... options) {
+        step().resize(permits, options).call();
+    }
+
+    /**
+     * Returns how many permits are free.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public long available(Option... options) {
+        return step().available(options).call();
+    }
+
+    /**
+     * Returns the numbers of all permits, of free ones, and of calls that wait.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public PermitCounts counts(Option... options) {
+        return step().counts(options).call();
+    }
+
+    /**
+     * Iterates over the grants. Each page of up to 1,000 is read at one moment.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<PermitHolder> holders(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.SemaphoreService/Holders", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, Wire.ofPermitHolder()));
+    }
+
+    /**
+     * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean exists(Option... options) {
+        return step().exists(options).call();
+    }
+
+    /**
+     * Deletes the primitive and its contents. Returns whether this call did it.
+     *
+     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean delete(Option... options) {
+        return step().delete(options).call();
+    }
+
+    /**
+     * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+     * exist.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<String> position(Option... options) {
+        return step().position(options).call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Waits until this many permits are free and no earlier call waits for some, and takes them.
+         *
+         * <p>Throws TooFewPermitsException if the semaphore has fewer in all, SessionLostException if the
+         * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
+         * leaves neither a request nor a grant behind, which may take up to a second.
+         *
+         * @param options <code>permits</code> (Long), <code>timeout</code>
+         */
+        public CompletableFuture<Permit> acquire(Option... options) {
+            return step().acquire(options).start();
+        }
+
+        /**
+         * Takes this many permits, or returns nothing if fewer are free or other calls wait. A cancelled call
+         * leaves no grant behind.
+         *
+         * @param options <code>permits</code> (Long), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Permit>> tryAcquire(Option... options) {
+            return step().tryAcquire(options).start();
+        }
+
+        /**
+         * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
+         * waits for more than there are now fails with TooFewPermitsException when its turn comes.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> resize(long permits, Option... options) {
+            return step().resize(permits, options).start();
+        }
+
+        /**
+         * Returns how many permits are free.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Long> available(Option... options) {
+            return step().available(options).start();
+        }
+
+        /**
+         * Returns the numbers of all permits, of free ones, and of calls that wait.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<PermitCounts> counts(Option... options) {
+            return step().counts(options).start();
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(Option... options) {
+            return step().exists(options).start();
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> delete(Option... options) {
+            return step().delete(options).start();
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<String>> position(Option... options) {
+            return step().position(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Waits until this many permits are free and no earlier call waits for some, and takes them.
+         *
+         * <p>Throws TooFewPermitsException if the semaphore has fewer in all, SessionLostException if the
+         * lease is lost while waiting, and OverloadedException if too many calls wait. A cancelled call
+         * leaves neither a request nor a grant behind, which may take up to a second.
+         *
+         * @param options <code>permits</code> (Long), <code>timeout</code>
+         */
+        public Step<Permit> acquire(Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Acquire", Request.Mode.TAKE, options)
+                .option(2, Codec.INT, "permits")
+                .step(in -> in.one(1, Wire.ofPermit()));
+        }
+
+        /**
+         * Takes this many permits, or returns nothing if fewer are free or other calls wait. A cancelled call
+         * leaves no grant behind.
+         *
+         * @param options <code>permits</code> (Long), <code>timeout</code>
+         */
+        public Step<Optional<Permit>> tryAcquire(Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/TryAcquire", Request.Mode.TAKE, options)
+                .option(2, Codec.INT, "permits")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofPermit())));
+        }
+
+        /**
+         * Sets the number of all permits. Those that are held stay held, even if they are more. A call that
+         * waits for more than there are now fails with TooFewPermitsException when its turn comes.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> resize(long permits, Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Resize", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, permits, "permits")
+                .step(in -> null);
+        }
+
+        /**
+         * Returns how many permits are free.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Long> available(Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Available", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Returns the numbers of all permits, of free ones, and of calls that wait.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<PermitCounts> counts(Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Counts", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Wire.ofPermitCounts()));
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> exists(Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Exists", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> delete(Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Delete", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<String>> position(Option... options) {
+            return new Request(target, "/quorate.v1.SemaphoreService/Position", Request.Mode.WRITE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
+        }
+    }
+}

@@ -1,0 +1,435 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.UnaryOperator;
+
+/**
+ * One value, shared by all clients. It is unset until first written.
+ *
+ * <p>The value is nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or
+ * datetime with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
+ * InvalidArgumentException, or TooLargeException, before it is sent. Dicts keep the order of their
+ * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
+ * value that is unset reads as nothing.
+ *
+ * <p>Other clients may store bytes that are no value. <code>get</code> and <code>getAndSet</code>
+ * then raise <code>UnreadableException</code>. <code>entry</code> and watches give it in the place of
+ * the value. It can be set anew and unset like any other.
+ *
+ * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
+ * time: a value never expires early, but may be seen a little longer. Setting it again without
+ * <code>ttl</code> makes it permanent.
+ *
+ * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+ * the session lives, a write takes effect exactly once, however often the client has to send it.
+ * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+ */
+public final class DistributedValue<V> {
+    private final Codec<V> v;
+    final Request.Target target;
+
+    DistributedValue(Request.Target target, Codec<V> v) {
+        this.v = v;
+        this.target = target;
+    }
+
+    /**
+     * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are no
+     * value.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<V> get(Option... options) {
+        return step().get(options).call();
+    }
+
+    /**
+     * Returns the value with its revisions and expiry, or nothing if it is unset.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<Entry<V>> entry(Option... options) {
+        return step().entry(options).call();
+    }
+
+    /**
+     * Sets the value and returns its new revision.
+     *
+     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     */
+    public long set(V value, Option... options) {
+        return step().set(value, options).call();
+    }
+
+    /**
+     * Sets the value and returns the one it replaced, or nothing if it was unset. If the replaced bytes
+     * were no value, the new one is set all the same, and UnreadableException is raised.
+     *
+     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     */
+    public Optional<V> getAndSet(V value, Option... options) {
+        return step().getAndSet(value, options).call();
+    }
+
+    /**
+     * Sets the value if it still has <code>revision</code> (0: unset). Returns whether it did.
+     *
+     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     */
+    public boolean replace(V value, long revision, Option... options) {
+        return step().replace(value, revision, options).call();
+    }
+
+    /**
+     * Sets the value to <code>updated</code> if it is <code>old</code>, where nothing also means unset.
+     * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
+     * <code>replace</code>.
+     *
+     * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
+     * the cluster finds another value, the client reads the value to be sure, which takes one more round
+     * trip.
+     *
+     * @param options <code>ttl</code> (Duration), <code>timeout</code>
+     */
+    public boolean compareAndSet(V old, V updated, Option... options) {
+        return step().compareAndSet(old, updated, options).call();
+    }
+
+    /**
+     * Unsets the value; with <code>revision</code>, only if the value still has it. Returns whether it
+     * did.
+     *
+     * @param options <code>revision</code> (Long), <code>timeout</code>
+     */
+    public boolean unset(Option... options) {
+        return step().unset(options).call();
+    }
+
+    /**
+     * Watches the changes from now on. Their kinds are <code>put</code>, <code>removed</code> and
+     * <code>expired</code>. The options are those of <code>watch</code>.
+     *
+     * @param options <code>position</code> (String), <code>initial</code> (Boolean),
+     * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
+     */
+    public Watch<ValueEvent<V>> watch(Option... options) {
+        return new Watch<>(new Request(target, "/quorate.v1.ValueService/Watch", Request.Mode.READ, options)
+            .option(2, Codec.STR, "position")
+            .option(3, Codec.BOOL, "initial")
+            .option(4, Codec.BOOL, "previous")
+            .option(5, Codec.BOOL, "progress"),
+            in -> in.optional(1, Wire.ofValueEvent(v)), 2, 2, 2, 3);
+    }
+
+    /**
+     * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean exists(Option... options) {
+        return step().exists(options).call();
+    }
+
+    /**
+     * Deletes the primitive and its contents. Returns whether this call did it.
+     *
+     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean delete(Option... options) {
+        return step().delete(options).call();
+    }
+
+    /**
+     * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+     * exist.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<String> position(Option... options) {
+        return step().position(options).call();
+    }
+
+    /**
+     * Stores the function's result, and returns it. The function gets the present value, or null if there is
+     * none. If another client writes meanwhile, it is called again. The options are those of {@code replace}.
+     */
+    public V compute(UnaryOperator<V> function, Option... options) {
+        Duration limit = new Options("compute", options).take("timeout", Codec.SECONDS);
+        while (true) {
+            var old = entry(Option.read(ReadLevel.LINEARIZABLE), Option.timeout(limit)).orElse(null);
+            V value = function.apply(old == null ? null : old.value());
+            if (replace(value, old == null ? 0 : old.revision(), options)) {
+                return value;
+            }
+        }
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are no
+         * value.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<V>> get(Option... options) {
+            return step().get(options).start();
+        }
+
+        /**
+         * Returns the value with its revisions and expiry, or nothing if it is unset.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Entry<V>>> entry(Option... options) {
+            return step().entry(options).start();
+        }
+
+        /**
+         * Sets the value and returns its new revision.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Long> set(V value, Option... options) {
+            return step().set(value, options).start();
+        }
+
+        /**
+         * Sets the value and returns the one it replaced, or nothing if it was unset. If the replaced bytes
+         * were no value, the new one is set all the same, and UnreadableException is raised.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<V>> getAndSet(V value, Option... options) {
+            return step().getAndSet(value, options).start();
+        }
+
+        /**
+         * Sets the value if it still has <code>revision</code> (0: unset). Returns whether it did.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> replace(V value, long revision, Option... options) {
+            return step().replace(value, revision, options).start();
+        }
+
+        /**
+         * Sets the value to <code>updated</code> if it is <code>old</code>, where nothing also means unset.
+         * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
+         * <code>replace</code>.
+         *
+         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
+         * the cluster finds another value, the client reads the value to be sure, which takes one more round
+         * trip.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> compareAndSet(V old, V updated, Option... options) {
+            return step().compareAndSet(old, updated, options).start();
+        }
+
+        /**
+         * Unsets the value; with <code>revision</code>, only if the value still has it. Returns whether it
+         * did.
+         *
+         * @param options <code>revision</code> (Long), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> unset(Option... options) {
+            return step().unset(options).start();
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(Option... options) {
+            return step().exists(options).start();
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> delete(Option... options) {
+            return step().delete(options).start();
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<String>> position(Option... options) {
+            return step().position(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Returns the value, or nothing if it is unset. Throws UnreadableException if the stored bytes are no
+         * value.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<V>> get(Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Get", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, v)));
+        }
+
+        /**
+         * Returns the value with its revisions and expiry, or nothing if it is unset.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<Entry<V>>> entry(Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Entry", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
+        }
+
+        /**
+         * Sets the value and returns its new revision.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public Step<Long> set(V value, Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Set", Request.Mode.WRITE, options)
+                .put(2, v, value, "value")
+                .option(3, Codec.SECONDS, "ttl")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Sets the value and returns the one it replaced, or nothing if it was unset. If the replaced bytes
+         * were no value, the new one is set all the same, and UnreadableException is raised.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public Step<Optional<V>> getAndSet(V value, Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/GetAndSet", Request.Mode.WRITE, options)
+                .put(2, v, value, "value")
+                .option(3, Codec.SECONDS, "ttl")
+                .step(in -> Optional.ofNullable(in.optional(1, v)));
+        }
+
+        /**
+         * Sets the value if it still has <code>revision</code> (0: unset). Returns whether it did.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public Step<Boolean> replace(V value, long revision, Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Replace", Request.Mode.WRITE, options)
+                .put(2, v, value, "value")
+                .put(3, Codec.INT, revision, "revision")
+                .option(4, Codec.SECONDS, "ttl")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Sets the value to <code>updated</code> if it is <code>old</code>, where nothing also means unset.
+         * Returns whether it did. Both values together may have 1 MiB encoded. To compare by revision, see
+         * <code>replace</code>.
+         *
+         * <p>The order of dicts' keys does not matter. If <code>old</code> holds a dict with several keys and
+         * the cluster finds another value, the client reads the value to be sure, which takes one more round
+         * trip.
+         *
+         * @param options <code>ttl</code> (Duration), <code>timeout</code>
+         */
+        public Step<Boolean> compareAndSet(V old, V updated, Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/CompareAndSet", Request.Mode.WRITE, options)
+                .put(2, v, old, "old")
+                .put(3, v, updated, "updated")
+                .option(4, Codec.SECONDS, "ttl")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Unsets the value; with <code>revision</code>, only if the value still has it. Returns whether it
+         * did.
+         *
+         * @param options <code>revision</code> (Long), <code>timeout</code>
+         */
+        public Step<Boolean> unset(Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Unset", Request.Mode.WRITE, options)
+                .option(2, Codec.INT, "revision")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> exists(Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Exists", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> delete(Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Delete", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<String>> position(Option... options) {
+            return new Request(target, "/quorate.v1.ValueService/Position", Request.Mode.WRITE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
+        }
+    }
+}

@@ -1,0 +1,768 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+
+/**
+ * Tasks for workers. Each task is given to one worker at a time, until one completes it.
+ *
+ * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
+ * the worker dies, hangs as a whole or is cut off from the cluster, the lease ends and the next
+ * worker gets the task. The former worker cannot complete it any more. So a task runs **at least
+ * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
+ * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
+ * reject lower tokens for the same task there.
+ *
+ * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
+ * order in which they were submitted. A task that is returned takes its old place.
+ *
+ * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
+ * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
+ * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
+ * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
+ * call creates the queue, even if it is a worker's.
+ *
+ * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
+ * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
+ * and its <code>reason</code> says so.
+ *
+ * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
+ * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
+ * default is the handle's level.
+ */
+public final class DistributedWorkQueue<V> {
+    private final Codec<V> v;
+    final Request.Target target;
+
+    DistributedWorkQueue(Request.Target target, Codec<V> v) {
+        this.v = v;
+        this.target = target;
+    }
+
+    /**
+     * Adds a task and returns its id. Workers get it after <code>delay</code> seconds.
+     *
+     * <p>With <code>ttl</code>, the task waits for a worker until that many seconds from now, and is then
+     * removed; watches report <code>expired</code>. It never ends early, but a worker may get it a little
+     * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
+     * time is removed.
+     *
+     * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+     * (Duration), <code>timeout</code>
+     */
+    public long submit(V value, Option... options) {
+        return step().submit(value, options).call();
+    }
+
+    /**
+     * Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
+     * them or none.
+     *
+     * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+     * (Duration), <code>timeout</code>
+     */
+    public List<Long> submitMany(Collection<? extends V> values, Option... options) {
+        return step().submitMany(values, options).call();
+    }
+
+    /**
+     * Waits for a task and returns it. Waiting workers are served in the order of their calls.
+     *
+     * <p>After <code>limit</code> seconds another worker gets the task, although this one lives, unless
+     * it is finished or <code>extend</code> was called. Use it for work that may hang.
+     *
+     * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
+     * workers wait. A cancelled call leaves the queue as it was, which may take up to a second.
+     *
+     * @param options <code>limit</code> (Duration), <code>timeout</code>
+     */
+    public Task<V> take(Option... options) {
+        return step().take(options).call();
+    }
+
+    /**
+     * Like <code>take</code>, but returns nothing at once if no task is ready, if other workers wait, or
+     * if the queue's limits permit none.
+     *
+     * @param options <code>limit</code> (Duration), <code>timeout</code>
+     */
+    public Optional<Task<V>> tryTake(Option... options) {
+        return step().tryTake(options).call();
+    }
+
+    /**
+     * Waits for a task like <code>take</code>, and returns it with further ones that are ready, in their
+     * order. One round trip returns up to <code>n</code> tasks, at most 100 and about 256 KiB.
+     *
+     * @param options <code>limit</code> (Duration), <code>timeout</code>
+     */
+    public List<Task<V>> takeMany(long n, Option... options) {
+        return step().takeMany(n, options).call();
+    }
+
+    /**
+     * Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
+     * whether it did: see <code>complete</code>. Throws InvalidArgumentException for a task of another
+     * queue or client.
+     *
+     * @param tasks The field <code>held</code> of each Task.
+     *
+     * @param options <code>timeout</code>
+     */
+    public List<Boolean> completeMany(Collection<? extends Held> tasks, Option... options) {
+        return step().completeMany(tasks, options).call();
+    }
+
+    /**
+     * Limits what all workers together get from now on, and replaces the former limits. nothing: no
+     * limit.
+     *
+     * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
+     * counts. After a pause, <code>burst</code> tasks may start together: by default one, and those of
+     * another 50 ms.
+     *
+     * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
+     * they have.
+     *
+     * <p>Setting the same rate again does not let more tasks start, so each worker may call this.
+     *
+     * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
+     * <code>running</code> (Long), <code>timeout</code>
+     */
+    public void setLimits(Option... options) {
+        step().setLimits(options).call();
+    }
+
+    /**
+     * Returns what <code>setLimits</code> has set.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public WorkLimits limits(Option... options) {
+        return step().limits(options).call();
+    }
+
+    /**
+     * Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
+     * to live. Returns false if the task is neither.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean retry(long id, Option... options) {
+        return step().retry(id, options).call();
+    }
+
+    /**
+     * Removes a task in any state. A worker that has it cannot complete it any more, but is not
+     * interrupted. Returns false if there is no such task.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean remove(long id, Option... options) {
+        return step().remove(id, options).call();
+    }
+
+    /**
+     * Returns what is known of a task, or nothing if there is none, for example because it is completed.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Optional<TaskInfo<V>> get(long id, Option... options) {
+        return step().get(id, options).call();
+    }
+
+    /**
+     * Returns the numbers of tasks by state, and of waiting workers.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public WorkStats stats(Option... options) {
+        return step().stats(options).call();
+    }
+
+    /**
+     * Returns the number of tasks that are not completed, without the dead letters.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public long size(Option... options) {
+        return step().size(options).call();
+    }
+
+    /**
+     * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
+     *
+     * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
+     * It takes a round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted
+     * meanwhile stay.
+     *
+     * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
+     */
+    public Optional<Long> clear(Option... options) {
+        return step().clear(options).call();
+    }
+
+    /**
+     * Iterates over all tasks by id, dead letters included. Each page of up to 1,000 tasks and 256 KiB is
+     * read at one moment.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<TaskInfo<V>> tasks(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.WorkQueueService/Tasks", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, Wire.ofTaskInfo(v)));
+    }
+
+    /**
+     * Like <code>tasks</code>, for those that are not tried any more.
+     *
+     * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+     */
+    public Cursor<TaskInfo<V>> deadLetters(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.WorkQueueService/DeadLetters", Request.Mode.READ, options)
+            .option(2, Wire.ofReadLevel(), "read"),
+            in -> in.one(1, Wire.ofTaskInfo(v)));
+    }
+
+    /**
+     * Watches the changes from now on. A task that is submitted is <code>put</code>. It is
+     * <code>removed</code> when it is completed or removed, <code>returned</code> when it waits again
+     * after an attempt or a <code>retry</code>, <code>died</code> when it becomes a dead letter, and
+     * <code>expired</code> when its time to live ends; <code>cleared</code> means all. An event's key is
+     * the task's id. The options are those of <code>watch</code>.
+     *
+     * @param options <code>position</code> (String), <code>initial</code> (Boolean),
+     * <code>previous</code> (Boolean), <code>progress</code> (Boolean), <code>timeout</code>
+     */
+    public Watch<WorkQueueEvent<V>> watch(Option... options) {
+        return new Watch<>(new Request(target, "/quorate.v1.WorkQueueService/Watch", Request.Mode.READ, options)
+            .option(2, Codec.STR, "position")
+            .option(3, Codec.BOOL, "initial")
+            .option(4, Codec.BOOL, "previous")
+            .option(5, Codec.BOOL, "progress"),
+            in -> in.optional(1, Wire.ofWorkQueueEvent(v)), 2, 2, 2, 3);
+    }
+
+    /**
+     * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean exists(Option... options) {
+        return step().exists(options).call();
+    }
+
+    /**
+     * Deletes the primitive and its contents. Returns whether this call did it.
+     *
+     * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+     * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+     * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+     * goes on in the background. Throws TypeMismatchException if the name has another type.
+     *
+     * @param options <code>timeout</code>
+     */
+    public boolean delete(Option... options) {
+        return step().delete(options).call();
+    }
+
+    /**
+     * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+     * exist.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<String> position(Option... options) {
+        return step().position(options).call();
+    }
+
+    /**
+     * Takes one task after another, until an interrupt or an error ends that with an exception. It outlasts lost
+     * sessions. A task is completed when the worker returns. If the worker throws, that is logged, and the task
+     * is tried again after {@code retryIn}. The options are those of {@code take}.
+     */
+    public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) {
+        while (true) {
+            try (var task = take(options)) {
+                try {
+                    if (task.isValid()) worker.accept(task);
+                } catch (RuntimeException error) {
+                    if (Thread.currentThread().isInterrupted()) throw error;
+                    Link.LOG.log(System.Logger.Level.WARNING, "task " + task.id() + " failed", error);
+                    task.fail(Option.retryIn(retryIn));
+                }
+                if (task.isValid()) task.complete();
+            } catch (OutcomeUnknownException | SessionLostException error) {
+                Link.LOG.log(System.Logger.Level.WARNING, "a task may be tried again", error);
+            }
+        }
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Adds a task and returns its id. Workers get it after <code>delay</code> seconds.
+         *
+         * <p>With <code>ttl</code>, the task waits for a worker until that many seconds from now, and is then
+         * removed; watches report <code>expired</code>. It never ends early, but a worker may get it a little
+         * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
+         * time is removed.
+         *
+         * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+         * (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Long> submit(V value, Option... options) {
+            return step().submit(value, options).start();
+        }
+
+        /**
+         * Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
+         * them or none.
+         *
+         * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+         * (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<List<Long>> submitMany(Collection<? extends V> values, Option... options) {
+            return step().submitMany(values, options).start();
+        }
+
+        /**
+         * Waits for a task and returns it. Waiting workers are served in the order of their calls.
+         *
+         * <p>After <code>limit</code> seconds another worker gets the task, although this one lives, unless
+         * it is finished or <code>extend</code> was called. Use it for work that may hang.
+         *
+         * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
+         * workers wait. A cancelled call leaves the queue as it was, which may take up to a second.
+         *
+         * @param options <code>limit</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Task<V>> take(Option... options) {
+            return step().take(options).start();
+        }
+
+        /**
+         * Like <code>take</code>, but returns nothing at once if no task is ready, if other workers wait, or
+         * if the queue's limits permit none.
+         *
+         * @param options <code>limit</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Task<V>>> tryTake(Option... options) {
+            return step().tryTake(options).start();
+        }
+
+        /**
+         * Waits for a task like <code>take</code>, and returns it with further ones that are ready, in their
+         * order. One round trip returns up to <code>n</code> tasks, at most 100 and about 256 KiB.
+         *
+         * @param options <code>limit</code> (Duration), <code>timeout</code>
+         */
+        public CompletableFuture<List<Task<V>>> takeMany(long n, Option... options) {
+            return step().takeMany(n, options).start();
+        }
+
+        /**
+         * Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
+         * whether it did: see <code>complete</code>. Throws InvalidArgumentException for a task of another
+         * queue or client.
+         *
+         * @param tasks The field <code>held</code> of each Task.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<List<Boolean>> completeMany(Collection<? extends Held> tasks, Option... options) {
+            return step().completeMany(tasks, options).start();
+        }
+
+        /**
+         * Limits what all workers together get from now on, and replaces the former limits. nothing: no
+         * limit.
+         *
+         * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
+         * counts. After a pause, <code>burst</code> tasks may start together: by default one, and those of
+         * another 50 ms.
+         *
+         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
+         * they have.
+         *
+         * <p>Setting the same rate again does not let more tasks start, so each worker may call this.
+         *
+         * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
+         * <code>running</code> (Long), <code>timeout</code>
+         */
+        public CompletableFuture<Void> setLimits(Option... options) {
+            return step().setLimits(options).start();
+        }
+
+        /**
+         * Returns what <code>setLimits</code> has set.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<WorkLimits> limits(Option... options) {
+            return step().limits(options).start();
+        }
+
+        /**
+         * Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
+         * to live. Returns false if the task is neither.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> retry(long id, Option... options) {
+            return step().retry(id, options).start();
+        }
+
+        /**
+         * Removes a task in any state. A worker that has it cannot complete it any more, but is not
+         * interrupted. Returns false if there is no such task.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> remove(long id, Option... options) {
+            return step().remove(id, options).start();
+        }
+
+        /**
+         * Returns what is known of a task, or nothing if there is none, for example because it is completed.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<TaskInfo<V>>> get(long id, Option... options) {
+            return step().get(id, options).start();
+        }
+
+        /**
+         * Returns the numbers of tasks by state, and of waiting workers.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<WorkStats> stats(Option... options) {
+            return step().stats(options).start();
+        }
+
+        /**
+         * Returns the number of tasks that are not completed, without the dead letters.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public CompletableFuture<Long> size(Option... options) {
+            return step().size(options).start();
+        }
+
+        /**
+         * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
+         *
+         * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
+         * It takes a round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted
+         * meanwhile stay.
+         *
+         * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
+         */
+        public CompletableFuture<Optional<Long>> clear(Option... options) {
+            return step().clear(options).start();
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(Option... options) {
+            return step().exists(options).start();
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> delete(Option... options) {
+            return step().delete(options).start();
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<String>> position(Option... options) {
+            return step().position(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Adds a task and returns its id. Workers get it after <code>delay</code> seconds.
+         *
+         * <p>With <code>ttl</code>, the task waits for a worker until that many seconds from now, and is then
+         * removed; watches report <code>expired</code>. It never ends early, but a worker may get it a little
+         * later. A worker that has the task keeps it, and a dead letter stays. A task that returns after that
+         * time is removed.
+         *
+         * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+         * (Duration), <code>timeout</code>
+         */
+        public Step<Long> submit(V value, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Submit", Request.Mode.WRITE, options)
+                .put(2, v, value, "value")
+                .option(3, Codec.INT, "priority")
+                .option(4, Codec.SECONDS, "delay")
+                .option(5, Codec.SECONDS, "ttl")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
+         * them or none.
+         *
+         * @param options <code>priority</code> (Long), <code>delay</code> (Duration), <code>ttl</code>
+         * (Duration), <code>timeout</code>
+         */
+        public Step<List<Long>> submitMany(Collection<? extends V> values, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/SubmitMany", Request.Mode.WRITE, options)
+                .split(2, v, values)
+                .option(3, Codec.INT, "priority")
+                .option(4, Codec.SECONDS, "delay")
+                .option(5, Codec.SECONDS, "ttl")
+                .step(in -> in.list(1, Codec.INT));
+        }
+
+        /**
+         * Waits for a task and returns it. Waiting workers are served in the order of their calls.
+         *
+         * <p>After <code>limit</code> seconds another worker gets the task, although this one lives, unless
+         * it is finished or <code>extend</code> was called. Use it for work that may hang.
+         *
+         * <p>Throws SessionLostException if the lease is lost while waiting, OverloadedException if too many
+         * workers wait. A cancelled call leaves the queue as it was, which may take up to a second.
+         *
+         * @param options <code>limit</code> (Duration), <code>timeout</code>
+         */
+        public Step<Task<V>> take(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Take", Request.Mode.TAKE, options)
+                .option(2, Codec.SECONDS, "limit")
+                .step(in -> in.one(1, Wire.ofTask(v)));
+        }
+
+        /**
+         * Like <code>take</code>, but returns nothing at once if no task is ready, if other workers wait, or
+         * if the queue's limits permit none.
+         *
+         * @param options <code>limit</code> (Duration), <code>timeout</code>
+         */
+        public Step<Optional<Task<V>>> tryTake(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/TryTake", Request.Mode.TAKE, options)
+                .option(2, Codec.SECONDS, "limit")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofTask(v))));
+        }
+
+        /**
+         * Waits for a task like <code>take</code>, and returns it with further ones that are ready, in their
+         * order. One round trip returns up to <code>n</code> tasks, at most 100 and about 256 KiB.
+         *
+         * @param options <code>limit</code> (Duration), <code>timeout</code>
+         */
+        public Step<List<Task<V>>> takeMany(long n, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/TakeMany", Request.Mode.TAKE, options)
+                .put(2, Codec.INT, n, "n")
+                .option(3, Codec.SECONDS, "limit")
+                .step(in -> in.list(1, Wire.ofTask(v)));
+        }
+
+        /**
+         * Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
+         * whether it did: see <code>complete</code>. Throws InvalidArgumentException for a task of another
+         * queue or client.
+         *
+         * @param tasks The field <code>held</code> of each Task.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<List<Boolean>> completeMany(Collection<? extends Held> tasks, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/CompleteMany", Request.Mode.WRITE, options)
+                .ends(tasks).split(2, Codec.HELD, tasks)
+                .step(in -> in.list(1, Codec.BOOL));
+        }
+
+        /**
+         * Limits what all workers together get from now on, and replaces the former limits. nothing: no
+         * limit.
+         *
+         * <p>- <code>rate</code> tasks start in <code>per</code> seconds, at even intervals. Each attempt
+         * counts. After a pause, <code>burst</code> tasks may start together: by default one, and those of
+         * another 50 ms.
+         *
+         * <p>- Workers have at most <code>running</code> tasks at once. 0 pauses the queue. Workers keep what
+         * they have.
+         *
+         * <p>Setting the same rate again does not let more tasks start, so each worker may call this.
+         *
+         * @param options <code>rate</code> (Long), <code>per</code> (Duration), <code>burst</code> (Long),
+         * <code>running</code> (Long), <code>timeout</code>
+         */
+        public Step<Void> setLimits(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/SetLimits", Request.Mode.WRITE, options)
+                .option(2, Codec.INT, "rate")
+                .option(3, Codec.SECONDS, "per")
+                .option(4, Codec.INT, "burst")
+                .option(5, Codec.INT, "running")
+                .step(in -> null);
+        }
+
+        /**
+         * Returns what <code>setLimits</code> has set.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<WorkLimits> limits(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Limits", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Wire.ofWorkLimits()));
+        }
+
+        /**
+         * Offers a dead letter or a delayed task to workers at once, with all its attempts and without a time
+         * to live. Returns false if the task is neither.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> retry(long id, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Retry", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, id, "id")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Removes a task in any state. A worker that has it cannot complete it any more, but is not
+         * interrupted. Returns false if there is no such task.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> remove(long id, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Remove", Request.Mode.WRITE, options)
+                .put(2, Codec.INT, id, "id")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns what is known of a task, or nothing if there is none, for example because it is completed.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Optional<TaskInfo<V>>> get(long id, Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Get", Request.Mode.READ, options)
+                .put(2, Codec.INT, id, "id")
+                .option(3, Wire.ofReadLevel(), "read")
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofTaskInfo(v))));
+        }
+
+        /**
+         * Returns the numbers of tasks by state, and of waiting workers.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<WorkStats> stats(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Stats", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Wire.ofWorkStats()));
+        }
+
+        /**
+         * Returns the number of tasks that are not completed, without the dead letters.
+         *
+         * @param options <code>read</code> (ReadLevel), <code>timeout</code>
+         */
+        public Step<Long> size(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Size", Request.Mode.READ, options)
+                .option(2, Wire.ofReadLevel(), "read")
+                .step(in -> in.one(1, Codec.INT));
+        }
+
+        /**
+         * Removes all tasks at once, also those that workers have, and the dead letters. Returns nothing.
+         *
+         * <p>With <code>waitingOnly</code> it removes only ready and delayed tasks, and returns their number.
+         * It takes a round trip for 100 tasks. Workers may get some meanwhile, and tasks that are submitted
+         * meanwhile stay.
+         *
+         * @param options <code>waitingOnly</code> (Boolean), <code>timeout</code>
+         */
+        public Step<Optional<Long>> clear(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Clear", Request.Mode.WRITE, options)
+                .option(2, Codec.BOOL, "waitingOnly")
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
+        }
+
+        /**
+         * Returns whether the primitive exists. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> exists(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Exists", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes the primitive and its contents. Returns whether this call did it.
+         *
+         * <p>Its holders lose their grants, and other clients get none until those have let go. Deleting a
+         * map or a group waits for that. Watches raise <code>DeletedException</code>. The next write creates
+         * a new primitive. Partitions are deleted one after the other. If the call is cancelled, the deletion
+         * goes on in the background. Throws TypeMismatchException if the name has another type.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Boolean> delete(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Delete", Request.Mode.WRITE, options)
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Returns a position that covers all this client has seen of the primitive, or nothing if it does not
+         * exist.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<String>> position(Option... options) {
+            return new Request(target, "/quorate.v1.WorkQueueService/Position", Request.Mode.WRITE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
+        }
+    }
+}

@@ -1,0 +1,1372 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import com.fasterxml.jackson.core.type.TypeReference;
+import java.time.Duration;
+import java.util.Collection;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * Opens primitives by name, without I/O.
+ */
+public class Primitives {
+    final Request.Target target;
+
+    Primitives(Request.Target target) {
+        this.target = target;
+    }
+
+    /**
+     * Several locks, acquired all or none.
+     *
+     * <p>Every client acquires them in the order of their names, whatever the order in the call, so
+     * callers never wait for each other in a circle. While a call waits for one lock, it holds those
+     * before it. Programs that hold one of them and then acquire another by itself must keep to that
+     * order, too.
+     *
+     * <p>They are the same locks as those of <code>client.lock</code>.
+     *
+     * @param options <code>namespace</code> (String), <code>delay</code> (Duration)
+     */
+    public DistributedLocks locks(Collection<? extends String> names, Option... options) {
+        var opened = new Request(target, "locks", null, options)
+            .putAll(2, Codec.STR, names)
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.SECONDS, "delay");
+        return new DistributedLocks(opened.target());
+    }
+
+    /**
+     * Entries by key, shared by all clients.
+     *
+     * <p>Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are
+     * nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
+     * zone, at most 1 MiB encoded and 16 deep. Anything else fails with InvalidArgumentException, or
+     * TooLargeException, before it is sent.
+     *
+     * <p>Dicts keep the order of their keys. Where values are compared, that order does not matter, and
+     * 1, 1.0 and true differ.
+     *
+     * <p>Other clients may store bytes that are no value, or no key. <code>get</code> then fails with
+     * <code>UnreadableException</code>. Listings, watches and <code>getMany</code> go on and give an
+     * <code>UnreadableException</code> in the place of the value or key. Such an entry can be removed,
+     * and its value replaced, like any other.
+     *
+     * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
+     * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
+     * about one entry are linearizable. A call about several entries is atomic within a partition at
+     * most.
+     *
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
+     * time: an entry never expires early, but may be seen a little longer. Putting the entry again
+     * without <code>ttl</code> makes it permanent.
+     *
+     * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
+     * disappears for all clients when this client is closed or loses its lease with the entry's group;
+     * watches then report <code>expired</code>. The client keeps the lease alive until this handle
+     * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
+     * lost meanwhile.
+     *
+     * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
+     * advisory: clients that do not ask for it can still change the entry.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedMap<K, V> map(String name, Class<K> keyType, Class<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "map", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedMap<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * Entries by key, shared by all clients.
+     *
+     * <p>Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are
+     * nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time
+     * zone, at most 1 MiB encoded and 16 deep. Anything else fails with InvalidArgumentException, or
+     * TooLargeException, before it is sent.
+     *
+     * <p>Dicts keep the order of their keys. Where values are compared, that order does not matter, and
+     * 1, 1.0 and true differ.
+     *
+     * <p>Other clients may store bytes that are no value, or no key. <code>get</code> then fails with
+     * <code>UnreadableException</code>. Listings, watches and <code>getMany</code> go on and give an
+     * <code>UnreadableException</code> in the place of the value or key. Such an entry can be removed,
+     * and its value replaced, like any other.
+     *
+     * <p>A map has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
+     * (one) says otherwise when it is created. Each entry lives in one of them, by its key's hash. Calls
+     * about one entry are linearizable. A call about several entries is atomic within a partition at
+     * most.
+     *
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
+     * time: an entry never expires early, but may be seen a little longer. Putting the entry again
+     * without <code>ttl</code> makes it permanent.
+     *
+     * <p>An entry put with <code>session=true</code> lives as long as this client's session. It
+     * disappears for all clients when this client is closed or loses its lease with the entry's group;
+     * watches then report <code>expired</code>. The client keeps the lease alive until this handle
+     * removes the entry or puts it again. The put itself fails with SessionLostException if the lease is
+     * lost meanwhile.
+     *
+     * <p>Each key has a lock, whether or not it has an entry, see <code>KeyLock</code>. The lock is
+     * advisory: clients that do not ask for it can still change the entry.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedMap<K, V> map(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "map", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedMap<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * A signed 64-bit integer shared by all clients. It is 0 until first written.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * Arguments must be ints of 64 bits; anything else fails with InvalidArgumentException.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public DistributedCounter counter(String name, Option... options) {
+        var opened = new Request(target, "counter", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedCounter(opened.target());
+    }
+
+    /**
+     * One holder at a time among all clients of the cluster, first come, first served.
+     *
+     * <p>Only the fencing token, <code>grant.token</code>, protects a resource outside the cluster: send
+     * it along, and have the resource reject lower tokens.
+     *
+     * <p><code>delay</code> protects resources that do not check tokens: if the client's session ends
+     * before the release, the lock stays closed for this many seconds. A client that was cut off has that
+     * time to notice.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>delay</code>
+     * (Duration), <code>read</code> (ReadLevel)
+     */
+    public DistributedLock lock(String name, Option... options) {
+        var opened = new Request(target, "lock", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.SECONDS, "delay")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedLock(opened.target());
+    }
+
+    /**
+     * One value, shared by all clients. It is unset until first written.
+     *
+     * <p>The value is nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or
+     * datetime with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
+     * InvalidArgumentException, or TooLargeException, before it is sent. Dicts keep the order of their
+     * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
+     * value that is unset reads as nothing.
+     *
+     * <p>Other clients may store bytes that are no value. <code>get</code> and <code>getAndSet</code>
+     * then raise <code>UnreadableException</code>. <code>entry</code> and watches give it in the place of
+     * the value. It can be set anew and unset like any other.
+     *
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
+     * time: a value never expires early, but may be seen a little longer. Setting it again without
+     * <code>ttl</code> makes it permanent.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedValue<V> value(String name, Class<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "value", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedValue<V>(opened.target(), v);
+    }
+
+    /**
+     * One value, shared by all clients. It is unset until first written.
+     *
+     * <p>The value is nothing, bool, int (64-bit), float, str, bytes, list, dict with str keys, or
+     * datetime with a time zone, at most 1 MiB encoded and 16 deep. Anything else fails with
+     * InvalidArgumentException, or TooLargeException, before it is sent. Dicts keep the order of their
+     * keys. Where values are compared, 1, 1.0 and true differ, and the order of keys does not matter. A
+     * value that is unset reads as nothing.
+     *
+     * <p>Other clients may store bytes that are no value. <code>get</code> and <code>getAndSet</code>
+     * then raise <code>UnreadableException</code>. <code>entry</code> and watches give it in the place of
+     * the value. It can be set anew and unset like any other.
+     *
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
+     * time: a value never expires early, but may be seen a little longer. Setting it again without
+     * <code>ttl</code> makes it permanent.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedValue<V> value(String name, TypeReference<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "value", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedValue<V>(opened.target(), v);
+    }
+
+    /**
+     * Distinct elements, shared by all clients.
+     *
+     * <p>Elements are str, bytes or int (64-bit), at most 1 KiB, like the keys of a map; 1 and "1"
+     * differ. Anything else fails with InvalidArgumentException, or TooLargeException, before it is sent.
+     * Other clients may store bytes that are no element. Listings and watches give a
+     * <code>UnreadableException</code> in their place, which <code>remove</code> accepts.
+     *
+     * <p>A set has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code>
+     * (one) says otherwise when it is created. Each element lives in one of them, by its hash. Calls
+     * about one element are linearizable. A call about several elements is atomic within a partition at
+     * most.
+     *
+     * <p><code>ttl</code> is a time to live in seconds, above 0. It counts by the cluster's replicated
+     * time: an element never expires early, but may be seen a little longer.
+     *
+     * <p>Watches report <code>put</code> for each element that is added, or added again,
+     * <code>removed</code>, <code>expired</code> and <code>cleared</code>. The element is the event's
+     * key; there is no value.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K> DistributedSet<K> set(String name, Class<K> keyType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        var opened = new Request(target, "set", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedSet<K>(opened.target(), k);
+    }
+
+    /**
+     * A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+     *
+     * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
+     * given when the queue is created. Offering to a full queue fails with
+     * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
+     * the queue as it is. Give it in every program: the first call creates the queue, even if it is that
+     * of a taker.
+     *
+     * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
+     * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
+     * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
+     * is delivered at most once.
+     *
+     * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
+     * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
+     * <code>peek</code> fails with it, too. Listings and watches go on and give it in the place of the
+     * element.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>capacity</code> (Long), <code>read</code> (ReadLevel)
+     */
+    public <V> DistributedQueue<V> queue(String name, Class<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "queue", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "capacity")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedQueue<V>(opened.target(), v);
+    }
+
+    /**
+     * A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
+     *
+     * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
+     * given when the queue is created. Offering to a full queue fails with
+     * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
+     * the queue as it is. Give it in every program: the first call creates the queue, even if it is that
+     * of a taker.
+     *
+     * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
+     * the call is cancelled, the element returns to its place. **An element is lost** if the client dies,
+     * or loses its lease, after the queue has delivered it: there is no acknowledgement, and each element
+     * is delivered at most once.
+     *
+     * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
+     * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
+     * <code>peek</code> fails with it, too. Listings and watches go on and give it in the place of the
+     * element.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>capacity</code> (Long), <code>read</code> (ReadLevel)
+     */
+    public <V> DistributedQueue<V> queue(String name, TypeReference<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "queue", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "capacity")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedQueue<V>(opened.target(), v);
+    }
+
+    /**
+     * One leader at a time among all clients that campaign. Candidates lead in the order in which they
+     * came.
+     *
+     * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
+     * their receivers reject lower ones: only that stops a former leader that does not know yet that it
+     * was replaced.
+     *
+     * <p>A client may campaign several times at once; each is a candidate of its own.
+     * <code>observe</code> follows the leaders.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedElection<V> election(String name, Class<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "election", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedElection<V>(opened.target(), v);
+    }
+
+    /**
+     * One leader at a time among all clients that campaign. Candidates lead in the order in which they
+     * came.
+     *
+     * <p><code>term.term</code> is the fencing token. Send it along with the leader's requests, and have
+     * their receivers reject lower ones: only that stops a former leader that does not know yet that it
+     * was replaced.
+     *
+     * <p>A client may campaign several times at once; each is a candidate of its own.
+     * <code>observe</code> follows the leaders.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedElection<V> election(String name, TypeReference<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "election", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedElection<V>(opened.target(), v);
+    }
+
+    /**
+     * Elements by index, shared by all clients.
+     *
+     * <p>Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each
+     * call is atomic, and access by index is fast in a list of millions, too. Other clients may insert
+     * and remove elements at any time, so an index that you learned earlier may now be another element's.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedList<V> list(String name, Class<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "list", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedList<V>(opened.target(), v);
+    }
+
+    /**
+     * Elements by index, shared by all clients.
+     *
+     * <p>Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each
+     * call is atomic, and access by index is fast in a list of millions, too. Other clients may insert
+     * and remove elements at any time, so an index that you learned earlier may now be another element's.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedList<V> list(String name, TypeReference<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "list", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedList<V>(opened.target(), v);
+    }
+
+    /**
+     * Tasks for workers. Each task is given to one worker at a time, until one completes it.
+     *
+     * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
+     * the worker dies, hangs as a whole or is cut off from the cluster, the lease ends and the next
+     * worker gets the task. The former worker cannot complete it any more. So a task runs **at least
+     * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
+     * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
+     * reject lower tokens for the same task there.
+     *
+     * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
+     * order in which they were submitted. A task that is returned takes its old place.
+     *
+     * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
+     * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
+     * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
+     * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
+     * call creates the queue, even if it is a worker's.
+     *
+     * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
+     * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
+     * and its <code>reason</code> says so.
+     *
+     * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
+     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
+     * default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>attempts</code> (Long), <code>read</code> (ReadLevel)
+     */
+    public <V> DistributedWorkQueue<V> workQueue(String name, Class<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "workQueue", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "attempts")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedWorkQueue<V>(opened.target(), v);
+    }
+
+    /**
+     * Tasks for workers. Each task is given to one worker at a time, until one completes it.
+     *
+     * <p>A worker has a task under its client's lease, which the client renews as long as it lives. If
+     * the worker dies, hangs as a whole or is cut off from the cluster, the lease ends and the next
+     * worker gets the task. The former worker cannot complete it any more. So a task runs **at least
+     * once**: it may run twice if a worker is lost before the cluster knows that the task is done.
+     * <code>task.token</code> is a fencing token: send it along with changes outside the cluster, and
+     * reject lower tokens for the same task there.
+     *
+     * <p>Workers get tasks with a higher <code>priority</code> first, and those of equal priority in the
+     * order in which they were submitted. A task that is returned takes its old place.
+     *
+     * <p><code>attempts</code> (from 1) limits how often a task may fail, if it is given when the queue
+     * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
+     * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
+     * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
+     * call creates the queue, even if it is a worker's.
+     *
+     * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
+     * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
+     * and its <code>reason</code> says so.
+     *
+     * <p>Tasks are values like a map's. Every call waits for the cluster and fails with
+     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
+     * default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>attempts</code> (Long), <code>read</code> (ReadLevel)
+     */
+    public <V> DistributedWorkQueue<V> workQueue(String name, TypeReference<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "workQueue", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "attempts")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedWorkQueue<V>(opened.target(), v);
+    }
+
+    /**
+     * A number of permits for all clients of the cluster, such as ten connections to a database.
+     *
+     * <p><code>permits</code> is their number if this call creates the semaphore; without it there is
+     * one. Another handle must give the same number or none. <code>resize</code> changes the number
+     * later. Handles may then give the first number, the present one or none.
+     *
+     * <p>Each grant has a fencing token, <code>permit.token</code>, higher than all earlier ones. Any
+     * task may hold several grants, and only the grant itself releases its permits.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>permits</code> (Long), <code>read</code> (ReadLevel)
+     */
+    public DistributedSemaphore semaphore(String name, Option... options) {
+        var opened = new Request(target, "semaphore", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "permits")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedSemaphore(opened.target());
+    }
+
+    /**
+     * A lock for many readers or one writer at a time, among all clients of the cluster.
+     *
+     * <p>A writer's fencing token, <code>grant.token</code>, is higher than those of all former holders.
+     * Send it along with each write, and have the resource reject lower tokens than that of the last
+     * writer.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public DistributedReadWriteLock readWriteLock(String name, Option... options) {
+        var opened = new Request(target, "readWriteLock", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedReadWriteLock(opened.target());
+    }
+
+    /**
+     * A signed 64-bit integer for each key, shared by all clients. It also serves as a multiset.
+     *
+     * <p>Keys are str, bytes or int, like those of a map. A key without an entry counts as 0. Numbers may
+     * be negative, and a number that becomes 0 stays until <code>remove</code> or
+     * <code>removeZeros</code>.
+     *
+     * <p>As a multiset, a key is an element and its number says how often it is there.
+     * <code>addMany</code> adds elements, <code>discard</code> takes some away but never more than there
+     * are, <code>total</code> counts all of them, and <code>mostCommon</code> lists the most frequent
+     * ones.
+     *
+     * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
+     * says otherwise when it is created. Each key lives in one of them, by its hash. Calls about one key
+     * are linearizable. A call about several keys is atomic within a partition at most.
+     *
+     * <p>Watches report <code>put</code> with the new number, <code>removed</code> and
+     * <code>cleared</code>.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * Numbers must be ints of 64 bits; anything else fails with InvalidArgumentException.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K> DistributedCounterMap<K> counterMap(String name, Class<K> keyType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        var opened = new Request(target, "counterMap", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedCounterMap<K>(opened.target(), k);
+    }
+
+    /**
+     * Several values for each key, shared by all clients.
+     *
+     * <p>A key has each value once, and its values keep the order in which they were put. Keys and values
+     * are like those of a map. 1, 1.0 and true are different values; the order of dicts' keys does not
+     * matter. Putting, finding and removing a value takes as long in a key with a million values as in
+     * one with few.
+     *
+     * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
+     * says otherwise when it is created. All values of a key live in one of them, by the key's hash.
+     * Calls about one key are linearizable. A call about several keys is atomic within a partition at
+     * most.
+     *
+     * <p>Other clients may store bytes that are no value. Listings and watches give a
+     * <code>UnreadableException</code> in their place.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedMultimap<K, V> multimap(String name, Class<K> keyType, Class<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "multimap", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedMultimap<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * Several values for each key, shared by all clients.
+     *
+     * <p>A key has each value once, and its values keep the order in which they were put. Keys and values
+     * are like those of a map. 1, 1.0 and true are different values; the order of dicts' keys does not
+     * matter. Putting, finding and removing a value takes as long in a key with a million values as in
+     * one with few.
+     *
+     * <p>It has 16 partitions, unless <code>partitions</code> (1 to 1,024) or <code>pinned</code> (one)
+     * says otherwise when it is created. All values of a key live in one of them, by the key's hash.
+     * Calls about one key are linearizable. A call about several keys is atomic within a partition at
+     * most.
+     *
+     * <p>Other clients may store bytes that are no value. Listings and watches give a
+     * <code>UnreadableException</code> in their place.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedMultimap<K, V> multimap(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "multimap", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedMultimap<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * A group of clients that know each other: for service discovery, and for work among peers.
+     *
+     * <p>Members receive messages and acknowledge them: <code>send</code> to one, <code>sendAny</code>,
+     * <code>sendAll</code>. Senders need not be members.
+     *
+     * <p>These are groups of your programs. A *Raft group* is something else: nodes that replicate a part
+     * of all data. On the command line, this type is <code>quorate client-group</code>, and <code>quorate
+     * group</code> is about Raft groups.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <K, V> DistributedGroup<K, V> group(String name, Class<K> keyType, Class<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "group", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedGroup<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * A group of clients that know each other: for service discovery, and for work among peers.
+     *
+     * <p>Members receive messages and acknowledge them: <code>send</code> to one, <code>sendAny</code>,
+     * <code>sendAll</code>. Senders need not be members.
+     *
+     * <p>These are groups of your programs. A *Raft group* is something else: nodes that replicate a part
+     * of all data. On the command line, this type is <code>quorate client-group</code>, and <code>quorate
+     * group</code> is about Raft groups.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <K, V> DistributedGroup<K, V> group(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "group", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedGroup<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
+     * order (strs by code point). It has all that <code>DistributedMap</code> has, and finds neighbours,
+     * ranges and both ends.
+     *
+     * <p>A sorted map has one partition by default, so that each call sees and changes all entries at one
+     * moment: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
+     * same for ten entries and for a million. In return, one Raft group carries the whole load. With
+     * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
+     * groups by their hash. Calls about one key then scale as in a map, but whatever concerns the order
+     * asks all partitions, each at its own moment.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedSortedMap<K, V> sortedMap(String name, Class<K> keyType, Class<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "sortedMap", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedSortedMap<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own
+     * order (strs by code point). It has all that <code>DistributedMap</code> has, and finds neighbours,
+     * ranges and both ends.
+     *
+     * <p>A sorted map has one partition by default, so that each call sees and changes all entries at one
+     * moment: <code>first</code>, <code>popFirst</code> and <code>append</code> are atomic, and cost the
+     * same for ten entries and for a million. In return, one Raft group carries the whole load. With
+     * <code>partitions</code> (1 to 1,024), given when the map is created, keys are spread over many
+     * groups by their hash. Calls about one key then scale as in a map, but whatever concerns the order
+     * asks all partitions, each at its own moment.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedSortedMap<K, V> sortedMap(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "sortedMap", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedSortedMap<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * A set whose elements are in order: ints, then bytes, then strs, each in its own order (strs by code
+     * point). It has all that <code>DistributedSet</code> has, and finds neighbours, ranges and both
+     * ends.
+     *
+     * <p>Like a sorted map, it has one partition by default, so that each call sees and changes all
+     * elements at one moment. With <code>partitions</code> (1 to 1,024), given when the set is created,
+     * elements are spread over many groups; see <code>DistributedSortedMap</code>.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
+     */
+    public <K> DistributedSortedSet<K> sortedSet(String name, Class<K> keyType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        var opened = new Request(target, "sortedSet", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "partitions")
+            .option(6, Codec.BOOL, "pinned")
+            .option(7, Wire.ofReadLevel(), "read");
+        return new DistributedSortedSet<K>(opened.target(), k);
+    }
+
+    /**
+     * A count that clients count down, while others wait until it is 0: "go on when all five have
+     * started".
+     *
+     * <p><code>count</code> is the first count if this call creates the latch; without it that is 1.
+     * Another handle must give the same number or none. A latch stays open once its count is 0, until
+     * <code>reset</code>.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>count</code>
+     * (Long), <code>read</code> (ReadLevel)
+     */
+    public DistributedLatch latch(String name, Option... options) {
+        var opened = new Request(target, "latch", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "count")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedLatch(opened.target());
+    }
+
+    /**
+     * A place where a number of parties wait for each other. Any call is a party, also several of one
+     * client.
+     *
+     * <p><code>await</code> returns once <code>parties</code> calls wait, and the next ones wait for each
+     * other again. <code>enter</code> and <code>leave</code> are for work in rounds: all begin together,
+     * and all have finished before any goes on.
+     *
+     * <p><code>parties</code> is their number if this call creates the barrier; without it that is 2.
+     * Another handle must give the same number or none.
+     *
+     * <p>If the session of a client ends while it waits, the others would wait in vain. So the barrier is
+     * then *broken*: all waiting calls raise BrokenBarrierException, and so do later ones until
+     * <code>reset</code>. A cancelled call breaks nothing. Rounds are never broken: a party that is lost
+     * has left.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String),
+     * <code>parties</code> (Long), <code>read</code> (ReadLevel)
+     */
+    public DistributedBarrier barrier(String name, Option... options) {
+        var opened = new Request(target, "barrier", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "parties")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedBarrier(opened.target());
+    }
+
+    /**
+     * Numbers that no other call ever gets, in any session and after any restart: 1, 2, 3, … If the
+     * generator is deleted, the next one of its name goes on behind them.
+     *
+     * <p>The handle fetches <code>block</code> ids at once, by default 1,000, and <code>next</code>
+     * returns most of them without waiting for the cluster. So keep the handle. Ids that it has not
+     * returned are lost with it, and ids of several clients are not in the order of the calls.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>block</code>
+     * (Long), <code>read</code> (ReadLevel)
+     */
+    public DistributedIdGenerator idGenerator(String name, Option... options) {
+        var opened = new Request(target, "idGenerator", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.INT, "block")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedIdGenerator(opened.target());
+    }
+
+    /**
+     * Entries in the order of their appends, which all clients can read, and read again.
+     *
+     * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
+     * <code>tail</code> goes on with each new entry. <code>consume</code> does so for a named consumer,
+     * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
+     * goes on where it stopped.
+     *
+     * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
+     * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
+     * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
+     * many, and can then go on.
+     *
+     * <p>Values are like a map's. Every call waits for the cluster and fails with
+     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
+     * default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedLog<V> log(String name, Class<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "log", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedLog<V>(opened.target(), v);
+    }
+
+    /**
+     * Entries in the order of their appends, which all clients can read, and read again.
+     *
+     * <p>An entry has an index, from 0, which never changes. <code>read</code> reads what is there, and
+     * <code>tail</code> goes on with each new entry. <code>consume</code> does so for a named consumer,
+     * whose position the cluster remembers: after a restart of the program, or of the whole cluster, it
+     * goes on where it stopped.
+     *
+     * <p>A log grows until it is trimmed: <code>retain</code> limits the number, the size or the age of
+     * the entries, and <code>trim</code> removes the first ones. Neither waits for slow consumers. A
+     * consumer that has missed entries fails with <code>EntriesMissedException</code>, which says how
+     * many, and can then go on.
+     *
+     * <p>Values are like a map's. Every call waits for the cluster and fails with
+     * <code>QuorateError</code> if that fails. <code>read</code> sets how fresh an answer must be; the
+     * default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedLog<V> log(String name, TypeReference<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "log", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedLog<V>(opened.target(), v);
+    }
+
+    /**
+     * A replicated state machine of your own class; see <code>StateMachine</code>.
+     *
+     * <p><code>kind</code> is the class, or its name, which stands for its version 1;
+     * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
+     * MODULE</code>. The first call creates the machine. With a class of a higher <code>VERSION</code>
+     * than the machine's, the first call upgrades it, once all nodes know that version. Without
+     * <code>kind</code> you use the machine as it is.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a command takes effect exactly once, however often the client has to send it.
+     * <code>CommandRefusedException</code> has the reason that the machine gave. <code>read</code> sets
+     * how fresh the answer to a query must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>kind</code>
+     * (String), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedMachine<K, V> machine(String name, Class<K> keyType, Class<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "machine", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.STR, "kind")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedMachine<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * A replicated state machine of your own class; see <code>StateMachine</code>.
+     *
+     * <p><code>kind</code> is the class, or its name, which stands for its version 1;
+     * <code>"Seats:2"</code> is another one. The nodes must have it: <code>quorate serve --machine
+     * MODULE</code>. The first call creates the machine. With a class of a higher <code>VERSION</code>
+     * than the machine's, the first call upgrades it, once all nodes know that version. Without
+     * <code>kind</code> you use the machine as it is.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a command takes effect exactly once, however often the client has to send it.
+     * <code>CommandRefusedException</code> has the reason that the machine gave. <code>read</code> sets
+     * how fresh the answer to a query must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>kind</code>
+     * (String), <code>read</code> (ReadLevel)
+     */
+    public <K, V> DistributedMachine<K, V> machine(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "machine", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Codec.STR, "kind")
+            .option(6, Wire.ofReadLevel(), "read");
+        return new DistributedMachine<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * Nodes by path, such as <code>/config/db</code>, each with a value and any number of children.
+     *
+     * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text
+     * without slashes and zero bytes, but not <code>.</code> and <code>..</code>. The top,
+     * <code>/</code>, always exists and has no value. Values are those of a map.
+     *
+     * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
+     * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
+     * number to the name. Programs written for ZooKeeper build locks and elections from both; Quorate has
+     * types of their own for these.
+     *
+     * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
+     * same at any depth.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedTree<V> tree(String name, Class<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "tree", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedTree<V>(opened.target(), v);
+    }
+
+    /**
+     * Nodes by path, such as <code>/config/db</code>, each with a value and any number of children.
+     *
+     * <p>A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text
+     * without slashes and zero bytes, but not <code>.</code> and <code>..</code>. The top,
+     * <code>/</code>, always exists and has no value. Values are those of a map.
+     *
+     * <p>A node made with <code>session=true</code> lives as long as this client's session, like such an
+     * entry of a map, and has no children. With <code>sequential=true</code> the cluster adds a new
+     * number to the name. Programs written for ZooKeeper build locks and elections from both; Quorate has
+     * types of their own for these.
+     *
+     * <p>The whole tree is in one Raft group, so calls take effect one after the other. They cost the
+     * same at any depth.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <V> DistributedTree<V> tree(String name, TypeReference<V> valueType, Option... options) {
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "tree", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedTree<V>(opened.target(), v);
+    }
+
+    /**
+     * Entries by key, for programs that know etcd: transactions that compare and then write, reads at
+     * earlier revisions, and leases.
+     *
+     * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
+     * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
+     * number that only grows. Some numbers are left out. The changes of a transaction have the same
+     * revision.
+     *
+     * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
+     * by itself with <code>keepHistory</code>. Without either, the history grows with every change.
+     * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
+     * names that one. So does a revision from before the key space was created, such as one of a deleted
+     * key space of the same name.
+     *
+     * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
+     * groups.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <K, V> DistributedKv<K, V> kv(String name, Class<K> keyType, Class<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType);
+        var opened = new Request(target, "kv", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedKv<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * Entries by key, for programs that know etcd: transactions that compare and then write, reads at
+     * earlier revisions, and leases.
+     *
+     * <p>Keys and values are those of a map, and keys have the order of a sorted map. The whole key space
+     * is in one Raft group, so all calls take effect one after the other. Each change has a *revision*, a
+     * number that only grows. Some numbers are left out. The changes of a transaction have the same
+     * revision.
+     *
+     * <p>Every earlier revision can be read until the history is compacted: with <code>compact</code>, or
+     * by itself with <code>keepHistory</code>. Without either, the history grows with every change.
+     * Reading an earlier revision than the oldest one fails with <code>CompactedException</code>, which
+     * names that one. So does a revision from before the key space was created, such as one of a deleted
+     * key space of the same name.
+     *
+     * <p>Use a map where no transactions or earlier revisions are needed: it spreads its load over many
+     * groups.
+     *
+     * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails. While
+     * the session lives, a write takes effect exactly once, however often the client has to send it.
+     * <code>read</code> sets how fresh an answer must be; the default is the handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public <K, V> DistributedKv<K, V> kv(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
+        Codec<K> k = target.link().values.codec(keyType);
+        Codec<V> v = target.link().values.codec(valueType.getType());
+        var opened = new Request(target, "kv", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedKv<K, V>(opened.target(), k, v);
+    }
+
+    /**
+     * The entries that etcd's clients see, for Python programs: the same keys and values, as bytes, and
+     * the same revisions.
+     *
+     * <p>Nodes that serve etcd's API use the key space of a namespace that is called <code>etcd</code>,
+     * as by default here. Its revisions are etcd's: the first change has revision 2, and each call that
+     * changes something adds 1. Texts that are given as keys and values stand for their UTF-8.
+     *
+     * <p>Every earlier revision can be read until <code>compact</code>. Reading an older one fails with
+     * <code>CompactedException</code>. After a restore from a backup, and if the key space is deleted and
+     * created again, the revisions go on 1,000,000,000 higher.
+     *
+     * <p>Programs that need no etcd have more from <code>DistributedKv</code>. Every call waits for the
+     * cluster and fails with <code>QuorateError</code> if that fails. While the session lives, a write
+     * takes effect exactly once. <code>read</code> sets how fresh an answer must be; the default is the
+     * handle's level.
+     *
+     * @param options <code>namespace</code> (String), <code>together</code> (String), <code>read</code>
+     * (ReadLevel)
+     */
+    public DistributedEtcd etcd(String name, Option... options) {
+        var opened = new Request(target, "etcd", null, options)
+            .put(2, Codec.STR, name, "name")
+            .option(3, Codec.STR, "namespace")
+            .option(4, Codec.STR, "together")
+            .option(5, Wire.ofReadLevel(), "read");
+        return new DistributedEtcd(opened.target());
+    }
+
+    /**
+     * Waits until a node is connected.
+     *
+     * <p>Throws <code>UnavailableException</code> as soon as every known address has refused, with the
+     * reason for each: connection refused, unknown host name, or another protocol. Addresses that do not
+     * answer are tried until the caller's time limit.
+     *
+     * @param options <code>timeout</code>
+     */
+    public void reach(Option... options) {
+        step().reach(options).call();
+    }
+
+    /**
+     * Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
+     * is complete.
+     *
+     * @param options <code>namespace</code> (String), <code>timeout</code>
+     */
+    public boolean exists(String name, Option... options) {
+        return step().exists(name, options).call();
+    }
+
+    /**
+     * Lists primitives, ordered by name. Each item has <code>name</code>, <code>type</code>,
+     * <code>created</code> (a revision) and <code>partitions</code>.
+     *
+     * <p><code>prefix</code> selects names that begin with it, and <code>type</code> a single type, such
+     * as <code>"map"</code>. Names are fetched in pages, so changes during the listing may be missing.
+     *
+     * <p><code>together</code> selects the primitives of that key. The <code>name</code> of such a
+     * primitive begins with its key and the character U+001F, and the client opens it by that name, too.
+     * <code>together</code> and <code>ownName</code> of an item have the two parts.
+     *
+     * <p>Throws InvalidArgumentException for an unknown type.
+     *
+     * @param options <code>prefix</code> (String), <code>type</code> (String), <code>namespace</code>
+     * (String), <code>together</code> (String), <code>timeout</code>
+     */
+    public Cursor<Listing> primitives(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.ClientService/Primitives", Request.Mode.READ, options)
+            .option(2, Codec.STR, "prefix")
+            .option(3, Codec.STR, "type")
+            .option(4, Codec.STR, "namespace")
+            .option(5, Codec.STR, "together"),
+            in -> in.one(1, Wire.ofListing()));
+    }
+
+    /**
+     * Lists the namespaces that have primitives, ordered by name. Each item has <code>name</code>, which
+     * is empty for the default namespace, and <code>primitives</code>, their number. That may be off
+     * while slots move.
+     *
+     * <p>Throws <code>PermissionDeniedException</code> without the right to read everything, and
+     * <code>ProtocolException</code> if a node runs a release that cannot list namespaces.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Cursor<Namespace> namespaces(Option... options) {
+        return new Cursor<>(new Request(target, "/quorate.v1.ClientService/Namespaces", Request.Mode.READ, options),
+            in -> in.one(1, Wire.ofNamespace()));
+    }
+
+    /**
+     * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many.
+     * The default namespace is <code>""</code>. Quotas of the namespace, and rights for it, stay.
+     *
+     * <p>The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
+     * Primitives that programs create meanwhile may stay, and so do those that the user may not read.
+     *
+     * <p>Throws <code>PermissionDeniedException</code> at the first primitive for which the user lacks
+     * the right <code>admin</code>.
+     *
+     * @param options <code>timeout</code>
+     */
+    public long deleteNamespace(String namespace, Option... options) {
+        return step().deleteNamespace(namespace, options).call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Waits until a node is connected.
+         *
+         * <p>Throws <code>UnavailableException</code> as soon as every known address has refused, with the
+         * reason for each: connection refused, unknown host name, or another protocol. Addresses that do not
+         * answer are tried until the caller's time limit.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Void> reach(Option... options) {
+            return step().reach(options).start();
+        }
+
+        /**
+         * Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
+         * is complete.
+         *
+         * @param options <code>namespace</code> (String), <code>timeout</code>
+         */
+        public CompletableFuture<Boolean> exists(String name, Option... options) {
+            return step().exists(name, options).start();
+        }
+
+        /**
+         * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many.
+         * The default namespace is <code>""</code>. Quotas of the namespace, and rights for it, stay.
+         *
+         * <p>The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
+         * Primitives that programs create meanwhile may stay, and so do those that the user may not read.
+         *
+         * <p>Throws <code>PermissionDeniedException</code> at the first primitive for which the user lacks
+         * the right <code>admin</code>.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Long> deleteNamespace(String namespace, Option... options) {
+            return step().deleteNamespace(namespace, options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Waits until a node is connected.
+         *
+         * <p>Throws <code>UnavailableException</code> as soon as every known address has refused, with the
+         * reason for each: connection refused, unknown host name, or another protocol. Addresses that do not
+         * answer are tried until the caller's time limit.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Void> reach(Option... options) {
+            return new Request(target, "/quorate.v1.ClientService/Reach", Request.Mode.WRITE, options)
+                .step(in -> null);
+        }
+
+        /**
+         * Whether a primitive of this name exists, whatever its type. A primitive counts until its deletion
+         * is complete.
+         *
+         * @param options <code>namespace</code> (String), <code>timeout</code>
+         */
+        public Step<Boolean> exists(String name, Option... options) {
+            return new Request(target, "/quorate.v1.ClientService/Exists", Request.Mode.WRITE, options)
+                .put(2, Codec.STR, name, "name")
+                .option(3, Codec.STR, "namespace")
+                .step(in -> in.one(1, Codec.BOOL));
+        }
+
+        /**
+         * Deletes all primitives of a namespace, each as by its <code>delete()</code>, and returns how many.
+         * The default namespace is <code>""</code>. Quotas of the namespace, and rights for it, stay.
+         *
+         * <p>The deletion is not atomic. If the call is cancelled or fails, call it again to delete the rest.
+         * Primitives that programs create meanwhile may stay, and so do those that the user may not read.
+         *
+         * <p>Throws <code>PermissionDeniedException</code> at the first primitive for which the user lacks
+         * the right <code>admin</code>.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Long> deleteNamespace(String namespace, Option... options) {
+            return new Request(target, "/quorate.v1.ClientService/DeleteNamespace", Request.Mode.WRITE, options)
+                .put(2, Codec.STR, namespace, "namespace")
+                .step(in -> in.one(1, Codec.INT));
+        }
+    }
+}

@@ -1,0 +1,115 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * The side of a read-write lock that many readers hold together.
+ */
+public final class ReadLock {
+    final Request.Target target;
+
+    ReadLock(Request.Target target) {
+        this.target = target;
+    }
+
+    /**
+     * Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
+     *
+     * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+     * many clients wait. A cancelled call leaves neither a waiter nor a grant behind, which may take up
+     * to a second.
+     *
+     * @param options <code>timeout</code>
+     */
+    public ReadGrant acquire(Option... options) {
+        return step().acquire(options).call();
+    }
+
+    /**
+     * Returns the grant if the lock is free, or nothing if another client holds it or waits for it. A
+     * cancelled call leaves no grant behind.
+     *
+     * @param options <code>timeout</code>
+     */
+    public Optional<ReadGrant> tryAcquire(Option... options) {
+        return step().tryAcquire(options).call();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public Async async() {
+        return new Async();
+    }
+
+    /**
+     * The same calls, with futures for their results.
+     */
+    public final class Async {
+        private Async() {}
+
+        /**
+         * Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
+         *
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many clients wait. A cancelled call leaves neither a waiter nor a grant behind, which may take up
+         * to a second.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<ReadGrant> acquire(Option... options) {
+            return step().acquire(options).start();
+        }
+
+        /**
+         * Returns the grant if the lock is free, or nothing if another client holds it or waits for it. A
+         * cancelled call leaves no grant behind.
+         *
+         * @param options <code>timeout</code>
+         */
+        public CompletableFuture<Optional<ReadGrant>> tryAcquire(Option... options) {
+            return step().tryAcquire(options).start();
+        }
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public Steps step() {
+        return new Steps();
+    }
+
+    /**
+     * The same calls, as steps of a transaction. It refuses those that wait.
+     */
+    public final class Steps {
+        private Steps() {}
+
+        /**
+         * Waits for the lock and returns the grant, which holds it until it is released or its lease is lost.
+         *
+         * <p>Throws SessionLostException if the lease is lost while waiting, and OverloadedException if too
+         * many clients wait. A cancelled call leaves neither a waiter nor a grant behind, which may take up
+         * to a second.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<ReadGrant> acquire(Option... options) {
+            return new Request(target, "/quorate.v1.ReadLockService/Acquire", Request.Mode.TAKE, options)
+                .step(in -> in.one(1, Wire.ofReadGrant()));
+        }
+
+        /**
+         * Returns the grant if the lock is free, or nothing if another client holds it or waits for it. A
+         * cancelled call leaves no grant behind.
+         *
+         * @param options <code>timeout</code>
+         */
+        public Step<Optional<ReadGrant>> tryAcquire(Option... options) {
+            return new Request(target, "/quorate.v1.ReadLockService/TryAcquire", Request.Mode.TAKE, options)
+                .step(in -> Optional.ofNullable(in.optional(1, Wire.ofReadGrant())));
+        }
+    }
+}

@@ -1,0 +1,15 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/**
+ * What <code>addOnce</code> found.
+ *
+ * @param isNew Whether this call counted the member.
+ *
+ * @param count The entry's number after the call.
+ */
+public record Added(
+    boolean isNew,
+    long count
+) {
+}

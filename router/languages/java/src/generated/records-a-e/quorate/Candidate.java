@@ -1,0 +1,19 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/**
+ * A candidate in an election; the leader is one, too.
+ *
+ * @param id Identifies this candidacy: the revision at which it began.
+ *
+ * @param session The number of the candidate's session in the election's group.
+ *
+ * @param data The data that the candidate campaigned with; a <code>UnreadableException</code> if the
+ * bytes are no value.
+ */
+public record Candidate<V>(
+    long id,
+    long session,
+    V data
+) {
+}

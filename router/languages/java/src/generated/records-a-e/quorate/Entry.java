@@ -1,0 +1,26 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/**
+ * The value of a key, with its revisions and expiry.
+ *
+ * @param value A <code>UnreadableException</code> if the stored bytes are no value.
+ *
+ * @param revision The revision of the change that set the value. It only grows.
+ *
+ * @param created The revision of the change that created the entry.
+ *
+ * @param expires When the entry expires, in the group's log time in ms; nothing: never. Null if
+ * absent.
+ *
+ * @param session The number of the session that the entry ends with; nothing: it is not bound to a
+ * session. Null if absent.
+ */
+public record Entry<V>(
+    V value,
+    long revision,
+    long created,
+    Long expires,
+    Long session
+) {
+}

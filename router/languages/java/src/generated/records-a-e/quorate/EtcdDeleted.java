@@ -1,0 +1,17 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.List;
+
+/**
+ * What a delete has removed.
+ *
+ * @param deleted How many entries it has removed.
+ *
+ * @param entries With <code>PREVIOUS</code>.
+ */
+public record EtcdDeleted(
+    long deleted,
+    List<EtcdEntry> entries
+) {
+}

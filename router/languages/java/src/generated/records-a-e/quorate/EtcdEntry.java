@@ -1,0 +1,23 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/**
+ * An entry.
+ *
+ * @param modRevision The revision of the last change.
+ *
+ * @param createRevision The revision at which the key was created.
+ *
+ * @param version The number of changes since then, from 1 on.
+ *
+ * @param lease The id of the lease with which the entry ends; 0: none.
+ */
+public record EtcdEntry(
+    byte[] key,
+    byte[] value,
+    long modRevision,
+    long createRevision,
+    long version,
+    long lease
+) {
+}

@@ -1,0 +1,15 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/**
+ * Which revisions of a key space can be read.
+ *
+ * @param oldest 0: all.
+ *
+ * @param latest The present one.
+ */
+public record EtcdHistory(
+    long oldest,
+    long latest
+) {
+}

@@ -1,0 +1,18 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.List;
+
+/**
+ * What a transaction did.
+ *
+ * @param held Whether all checks held.
+ *
+ * @param results For each step that ran: the previous <code>EtcdEntry</code> or nothing,
+ * <code>EtcdDeleted</code>, <code>EtcdPage</code> or <code>EtcdOutcome</code>.
+ */
+public record EtcdOutcome(
+    boolean held,
+    List<EtcdStepResult> results
+) {
+}

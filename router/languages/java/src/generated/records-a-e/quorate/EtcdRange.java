@@ -1,0 +1,24 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/**
+ * Reads an entry, or a range of them. Filters of 0 let everything pass.
+ *
+ * @param rangeEnd As in <code>EtcdDelete</code>.
+ *
+ * @param revision Read as it was at that revision; 0: now.
+ *
+ * @param limit The most entries to return; 0: all.
+ */
+public record EtcdRange(
+    byte[] key,
+    byte[] rangeEnd,
+    long revision,
+    long limit,
+    long flags,
+    long minMod,
+    long maxMod,
+    long minCreate,
+    long maxCreate
+) {
+}

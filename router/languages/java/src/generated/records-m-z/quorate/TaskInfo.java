@@ -1,0 +1,28 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+/**
+ * A task in a work queue, as listings show it.
+ *
+ * @param value A <code>UnreadableException</code> if the bytes are no value.
+ *
+ * @param attempts How often a worker got it.
+ *
+ * @param state <code>ready</code>, <code>delayed</code>, <code>assigned</code> to a worker, or
+ * <code>dead</code>.
+ *
+ * @param session The number of the worker's session in the queue's group; 0 if no worker has the
+ * task.
+ *
+ * @param reason Why the task is dead; empty if it is not.
+ */
+public record TaskInfo<V>(
+    long id,
+    V value,
+    long priority,
+    long attempts,
+    String state,
+    long session,
+    String reason
+) {
+}

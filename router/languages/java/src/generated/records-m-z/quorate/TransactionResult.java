@@ -1,0 +1,20 @@
+// Do not edit: `make generated` writes this file from the Python handles.
+package quorate;
+
+import java.util.List;
+
+/**
+ * What a transaction did.
+ *
+ * @param held Whether all checks held, so that the first steps ran and not the others.
+ *
+ * @param revision The revision of the transaction, and of the entries that it set.
+ *
+ * @param results The results of the steps that ran, in their order.
+ */
+public record TransactionResult<K, V>(
+    boolean held,
+    long revision,
+    List<KvStepResult<K, V>> results
+) {
+}

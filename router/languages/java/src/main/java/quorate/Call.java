@@ -1,0 +1,112 @@
+package quorate;
+
+import java.io.ByteArrayOutputStream;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+
+/** A call on the batch stream. Once it is started, only the link's loop changes it. */
+final class Call {
+    private static final int OVERHEAD_BYTES = 2048;
+    /** Ends with the error, or with null if there are responses. */
+    final CompletableFuture<QuorateException> outcome = new CompletableFuture<>();
+    /** Those of all parts. Read as one message, they have their lists joined. */
+    final ByteArrayOutputStream responses = new ByteArrayOutputStream();
+    final Request request;
+    /** Whether it goes on when its caller gives up. */
+    final boolean outlives;
+    private final Link link;
+    private final List<Request.Part> parts;
+    private final boolean isTransaction;
+    private QuorateException givenUp;
+    private int part;
+    Session session;
+    /** 0 unless a part is under way. */
+    long id;
+
+    Call(Step<?> step) {
+        request = step.request;
+        parts = step.parts;
+        link = request.link;
+        isTransaction = request.path.equals(Quorate.TRANSACT);
+        outlives = !isTransaction && !(request.ended.isEmpty() && request.limited.isEmpty());
+    }
+
+    byte[] bytes() { return parts.get(part).bytes(); }
+
+    int weight() { return bytes().length + OVERHEAD_BYTES; }
+
+    Call start() {
+        if (parts.stream().anyMatch(one -> one.bytes().length + OVERHEAD_BYTES > Session.MESSAGE_BYTES)) {
+            outcome.complete(new TooLargeException("a request has at most 2 MiB", Retry.NEVER));
+            return this;
+        }
+        request.ended.forEach(isTransaction ? Held::suspend : Held::end);
+        request.limited.forEach(Held::limit);
+        link.loop.execute(() -> link.submit(this));
+        if (request.timeout != null) link.unless(outcome, request.timeout, () -> giveUp(QuorateException.timedOut()));
+        return this;
+    }
+
+    /** The outcome will be this reason, unless it is too late. */
+    void giveUp(QuorateException reason) {
+        link.loop.execute(() -> {
+            if (outcome.isDone() || givenUp != null) return;
+            if (!outlives) {
+                givenUp = reason;
+                if (id == 0) {
+                    link.queueOf(this).remove(this);
+                    finish(reason);
+                    return;
+                }
+                session.giveUp(id);
+            }
+            if (request.mode == Request.Mode.TAKE) {
+                link.unless(outcome, link.timeout, () -> outcome.complete(unknown("it was not withdrawn in time")));
+            } else {
+                if (request.mode != Request.Mode.READ) reason.retry = Retry.AMBIGUOUS;
+                outcome.complete(reason);
+            }
+        });
+    }
+
+    void answered(byte[] response, QuorateException error) {
+        id = 0;
+        responses.writeBytes(response);
+        if (error instanceof CancelledException && givenUp != null && !outcome.isDone()) {
+            givenUp.retry = error.retry;
+            finish(givenUp);
+        } else if (error == null && givenUp == null && part + 1 < parts.size()) {
+            part++;
+            link.submit(this);
+        } else {
+            finish(error);
+        }
+    }
+
+    /** Its session ended while it was under way. */
+    void cutOff(QuorateException why) {
+        id = 0;
+        if (request.mode == Request.Mode.READ && givenUp == null) link.submit(this);
+        else finish(unknown(why.getMessage()));
+    }
+
+    /** The session of its grants ended before it was sent. */
+    void orphaned() {
+        finish(request.isFalseIfLost ? null : new SessionLostException("the grant is lost", Retry.SAFE));
+    }
+
+    private QuorateException unknown(String why) {
+        return new OutcomeUnknownException(request.path + " may have taken effect: " + why, Retry.AMBIGUOUS);
+    }
+
+    void finish(QuorateException error) {
+        if (error != null && part > 0 && request.mode != Request.Mode.READ) {
+            error.retry = Retry.AMBIGUOUS;
+            if (error instanceof QueueFullException) error.index += parts.get(part).before();
+        }
+        if (isTransaction) request.ended.forEach(held -> held.resume(error));
+        request.limited.keySet().forEach(Held::limited);
+        if (!request.limited.isEmpty() && session != null) session.ping();
+        outcome.complete(error);
+    }
+}

@@ -1,0 +1,43 @@
+package quorate;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.time.Duration;
+import java.util.AbstractMap;
+import java.util.Map;
+import java.util.function.BiFunction;
+import java.util.function.Function;
+
+/** Converts a field. On the wire it is a Long, a Double or bytes; null if it is absent. */
+record Codec<T>(Function<T, Object> write, BiFunction<Object, Fields, T> read) {
+    static final Codec<Long> INT = new Codec<>(it -> it, (it, in) -> it == null ? 0 : (Long) it);
+    static final Codec<Boolean> BOOL = INT.as(it -> it ? 1L : 0L, it -> it != 0);
+    static final Codec<byte[]> BYTES =
+        new Codec<>(it -> it, (it, in) -> it == null ? new byte[0] : (byte[]) it);
+    static final Codec<String> STR = BYTES.as(it -> it.getBytes(UTF_8), it -> new String(it, UTF_8));
+    static final Codec<Duration> SECONDS = new Codec<>(
+        it -> it.equals(Quorate.FOREVER) ? Double.POSITIVE_INFINITY : it.getSeconds() + it.getNano() / 1e9,
+        (it, in) -> duration(it == null ? 0 : (Double) it));
+    /** Another session may use the same id for another grant, but none uses 0. */
+    static final Codec<Held> HELD = new Codec<>(it -> it.session.isOver ? 0 : it.number, null);
+    static final Codec<Fields> FIELDS = message(Fields::addAll, in -> in);
+    static final Codec<QuorateException> ERROR = message(null, QuorateException::of);
+
+    private static Duration duration(double seconds) {
+        return seconds >= Long.MAX_VALUE
+            ? Quorate.FOREVER : Duration.ofSeconds((long) seconds, Math.round(seconds % 1 * 1e9));
+    }
+
+    private <U> Codec<U> as(Function<U, T> from, Function<T, U> to) {
+        return new Codec<>(from.andThen(write), read.andThen(to));
+    }
+
+    static <T> Codec<T> message(BiFunction<Fields, T, Fields> write, Function<Fields, T> read) {
+        return new Codec<>(it -> write.apply(new Fields(), it).bytes(),
+            (it, in) -> read.apply(in.inner(BYTES.read.apply(it, in))));
+    }
+
+    static <K, V> Map.Entry<K, V> pair(K key, V value) {
+        return new AbstractMap.SimpleImmutableEntry<>(key, value);
+    }
+}

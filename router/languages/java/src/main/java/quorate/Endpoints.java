@@ -1,0 +1,129 @@
+package quorate;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.Grpc;
+import io.grpc.InsecureChannelCredentials;
+import io.grpc.ManagedChannel;
+import io.grpc.TlsChannelCredentials;
+import java.io.File;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.URLDecoder;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.regex.Pattern;
+import java.util.stream.Stream;
+
+/** Where sessions are opened: at nodes, at a proxy that runs already, or at a child process. */
+final class Endpoints {
+    record Connection(String address, ManagedChannel channel, String secret) {}
+
+    private static final Pattern URL =
+        Pattern.compile("quorate(s)?(\\+grpc)?://([^/?#@]+)(?:/([^/?#]*))?(?:\\?([^#]*))?");
+    final String namespace;
+    private final List<String> addresses = new ArrayList<>();
+    private final Map<String, String> files = new HashMap<>();
+    private final boolean isDirect, hasTls;
+    private final String secret, secretFile;
+    private Child child;
+
+    Endpoints(Quorate.Builder settings) {
+        String url = setting(settings.url, "QUORATE_URL"), proxy = setting(settings.proxy, "QUORATE_PROXY");
+        if (url == null && proxy == null) throw QuorateException.invalid("pass a URL, or set QUORATE_URL");
+        var parts = URL.matcher(url == null ? "quorate://proxy" : url);
+        if (!parts.matches()) {
+            throw QuorateException.invalid("a URL is quorate[s][+grpc]://HOST:PORT,HOST:PORT/NAMESPACE");
+        }
+        String path = decoded(Objects.toString(parts.group(4), "").replace("+", "%2B"));
+        namespace = settings.namespace != null || path.isEmpty() ? settings.namespace : path;
+        isDirect = parts.group(2) != null;
+        hasTls = isDirect && parts.group(1) != null;
+        if (isDirect) {
+            addresses.addAll(List.of(parts.group(3).split(",", -1)));
+            Collections.shuffle(addresses);
+            if (parts.group(5) != null) List.of(parts.group(5).split("&")).forEach(this::option);
+            secret = files.containsKey("token_file") ? settings.token : setting(settings.token, "QUORATE_TOKEN");
+            secretFile = setting(files.get("token_file"), "QUORATE_TOKEN_FILE");
+        } else {
+            if (proxy != null) addresses.add(proxy);
+            else child = new Child(setting(settings.program, "QUORATE_PROGRAM"), url, settings.token);
+            secret = child == null ? setting(settings.secret, "QUORATE_PROXY_SECRET") : child.secret;
+            secretFile = setting(null, "QUORATE_PROXY_SECRET_FILE");
+        }
+        for (String address : addresses) {
+            if (!address.matches("unix:.+|\\S+:\\d+")) throw QuorateException.invalid(address + " is not HOST:PORT");
+        }
+    }
+
+    private void option(String text) {
+        if (!text.matches(hasTls ? "(ca|cert|key|token_file)=.+" : "token_file=.+")) {
+            throw QuorateException.invalid("a URL's options are token_file, and with quorates ca, cert and key");
+        }
+        files.put(text.split("=")[0], decoded(text.split("=", 2)[1]));
+    }
+
+    private static String decoded(String text) {
+        try {
+            return URLDecoder.decode(text, UTF_8);
+        } catch (IllegalArgumentException error) {
+            throw QuorateException.invalid("not a URL: " + error.getMessage());
+        }
+    }
+
+    private static String setting(String given, String variable) {
+        String found = given == null ? System.getenv(variable) : given;
+        return found == null || found.isBlank() ? null : found.strip();
+    }
+
+    int count() { return Math.max(1, addresses.size()); }
+
+    /** Blocks. Reads all files anew, since they may have been replaced. */
+    Connection next() {
+        Collections.rotate(addresses, 1);
+        try {
+            String address = child == null ? addresses.get(0) : child.address();
+            String shown = secret != null || secretFile == null ? secret : Files.readString(Path.of(secretFile)).strip();
+            boolean isUnix = address.startsWith("unix:");
+            if (shown != null && !hasTls && !isUnix) checkPrivate(address);
+            var builder = isUnix
+                ? Grpc.newChannelBuilder("unix://" + Path.of(address.substring(5)).toUri().getRawPath(), credentials())
+                    .overrideAuthority("localhost")
+                : Grpc.newChannelBuilder(address, credentials());
+            builder.proxyDetector(any -> null).disableRetry().maxInboundMessageSize(Integer.MAX_VALUE);
+            return new Connection(address, builder.build(), shown);
+        } catch (IOException error) {
+            throw new UnavailableException(error.toString(), Retry.SAFE).because(error);
+        }
+    }
+
+    private void checkPrivate(String address) throws IOException {
+        if (isDirect && !System.getenv().getOrDefault("QUORATE_PLAINTEXT_TOKEN", "").matches("0?")) return;
+        var found = InetAddress.getAllByName(address.substring(0, address.lastIndexOf(':')));
+        if (Stream.of(found).allMatch(InetAddress::isLoopbackAddress)) return;
+        throw QuorateException.invalid(address + " is not on loopback, so others could read the "
+            + (isDirect ? "token: use quorates+grpc://, or set QUORATE_PLAINTEXT_TOKEN=1" : "proxy's secret"));
+    }
+
+    private ChannelCredentials credentials() throws IOException {
+        if (!hasTls) return InsecureChannelCredentials.create();
+        String ca = setting(files.get("ca"), "QUORATE_TLS_CA"), key = setting(files.get("key"), "QUORATE_TLS_KEY");
+        String cert = setting(files.get("cert"), "QUORATE_TLS_CERT");
+        if (ca == null || (cert == null) != (key == null)) {
+            throw QuorateException.invalid("TLS needs the file ca, and both or none of cert and key");
+        }
+        var tls = TlsChannelCredentials.newBuilder().trustManager(new File(ca));
+        return (cert == null ? tls : tls.keyManager(new File(cert), new File(key))).build();
+    }
+
+    void close() {
+        if (child != null) child.close();
+    }
+}

@@ -1,0 +1,152 @@
+package quorate;
+
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+
+/** Something that the session holds under a lease, such as a lock, a leadership or a task. */
+public abstract class Held implements AutoCloseable {
+    final Session session;
+    final long number;
+    final Request.Target target;
+    /** Not {@code this}, which the program may lock for as long as it likes. */
+    private final Object lock = new Object();
+    private final List<Runnable> listeners = new ArrayList<>();
+    private boolean isLost, isEnded;
+    /** How many transactions that would end it are under way, and how many calls that limit its time. */
+    private int suspensions, limits;
+    /** Promises for pings up to {@code limitedAt} may not know of the limit {@code cap}. */
+    private long until, cap = Long.MAX_VALUE, limitedAt;
+    private Future<?> timer;
+
+    Held(Session session, long number, long until) {
+        this.session = session;
+        this.number = number;
+        byte[] bytes = new Fields().put(Wire.HELD_TARGET_HELD, Codec.INT, number).bytes();
+        target = new Request.Target(session.link, bytes, Map.of(), this);
+        synchronized (lock) {
+            session.grants.put(number, this);
+            lastsUntil(until);
+        }
+    }
+
+    /** The fencing token, which is higher than all earlier ones. */
+    public abstract long token();
+
+    /** Releases it. Returns false if it was already lost or released. */
+    public abstract boolean release(Option... options);
+
+    /** Whether the program may rely on it at this moment. Ask before each use. */
+    public final boolean isValid() { return !remaining().isZero(); }
+
+    /** For how long nobody else can get it, even if nothing renews the lease. Zero unless it is valid. */
+    public final Duration remaining() {
+        synchronized (lock) {
+            long left = isLost() || isEnded || suspensions > 0 ? 0 : until - Link.now();
+            return Duration.of(Math.max(0, left), ChronoUnit.MICROS);
+        }
+    }
+
+    /** Whether it ended before the program let go of it. That is final. */
+    public final boolean isLost() {
+        synchronized (lock) {
+            if (!isLost && !isEnded && suspensions == 0 && (session.isOver || Link.now() >= until)) {
+                isLost = true;
+                listeners.forEach(Link.CALLBACKS::execute);
+                forget();
+            }
+            return isLost;
+        }
+    }
+
+    /** Runs the listener once, on another thread, when it is lost or if it already is. A release is no loss. */
+    public final void onLost(Runnable listener) {
+        Objects.requireNonNull(listener);
+        synchronized (lock) {
+            if (isLost()) Link.CALLBACKS.execute(listener);
+            else if (!isEnded) listeners.add(listener);
+        }
+    }
+
+    /**
+     * Releases it, unless the program has ended it already. Waits for at most the session's timeout, after
+     * which the release goes on in the background. A task that is not completed goes back to its queue.
+     */
+    @Override
+    public final void close() {
+        synchronized (lock) {
+            if (isEnded) return;
+        }
+        try {
+            release();
+        } catch (CancelledException | OutcomeUnknownException | SessionLostException error) {
+            Link.LOG.log(System.Logger.Level.DEBUG, "the grant ends with its lease at the latest", error);
+        }
+    }
+
+    private void forget() {
+        session.grants.remove(number);
+        listeners.clear();
+        timer.cancel(false);
+    }
+
+    private void lastsUntil(long time) {
+        until = time;
+        if (timer != null) timer.cancel(false);
+        timer = session.link.loop.schedule(() -> isLost(), time - Link.now() + 1, TimeUnit.MICROSECONDS);
+        isLost();
+    }
+
+    void promised(long pingedAt, long time) {
+        synchronized (lock) {
+            if (isLost() || isEnded || Link.now() >= until) return;
+            if (limits == 0 && pingedAt > limitedAt) cap = Long.MAX_VALUE;
+            lastsUntil(Math.min(time, cap));
+        }
+    }
+
+    void end() {
+        synchronized (lock) {
+            isLost();
+            isEnded = true;
+            forget();
+        }
+    }
+
+    void suspend() {
+        synchronized (lock) {
+            isLost();
+            suspensions++;
+        }
+    }
+
+    /** The transaction that suspended it has ended with this error, or with none. */
+    void resume(QuorateException error) {
+        synchronized (lock) {
+            if (error == null) end();
+            else if (error.retry == Retry.AMBIGUOUS) until = 0;
+            suspensions--;
+            isLost();
+        }
+    }
+
+    void limit(Duration limit) {
+        synchronized (lock) {
+            limits++;
+            cap = Math.min(cap, Link.now() + Link.micros(limit) / 100 * 98); // Clocks drift.
+            lastsUntil(Math.min(until, cap));
+        }
+    }
+
+    void limited() {
+        synchronized (lock) {
+            limits--;
+            limitedAt = Link.now() - 1;
+        }
+    }
+}

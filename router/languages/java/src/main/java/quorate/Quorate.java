@@ -1,0 +1,169 @@
+package quorate;
+
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.time.Duration;
+import java.time.temporal.ChronoUnit;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+
+/**
+ * A client of a cluster. One is enough for a program.
+ *
+ * <pre>{@code
+ * try (var client = Quorate.connect("quorate://db1:7400");
+ *      var grant = client.lock("report").acquire()) {
+ *     grant.onLost(Thread.currentThread()::interrupt);
+ *     client.map("users", String.class, User.class).put("alice", new User(3));
+ *     if (grant.isValid()) write(grant.token());
+ * }
+ * }</pre>
+ */
+public final class Quorate extends Primitives implements AutoCloseable {
+    /** A time that never ends. */
+    public static final Duration FOREVER = ChronoUnit.FOREVER.getDuration();
+    static final String TRANSACT = "/quorate.v1.ClientService/Transact";
+
+    /** The state of a client's session. */
+    public enum State {
+        /** The cluster answers. */
+        CONNECTED,
+        /** It does not answer. Calls wait, and grants last until their leases end. */
+        SUSPENDED,
+        /** The grants are lost. The client goes on with a new session. */
+        LOST,
+        /** The client is closed. */
+        CLOSED
+    }
+
+    private final Link link;
+
+    private Quorate(Link link) {
+        super(new Request.Target(link, new byte[0], Map.of(), null));
+        this.link = link;
+    }
+
+    /** Connects as the environment variables {@code QUORATE_URL} and {@code QUORATE_PROXY} say. */
+    public static Quorate connect() { return builder().connect(); }
+
+    /** Connects to a {@link Builder#url URL}. Throws {@link UnavailableException} if no service answers. */
+    public static Quorate connect(String url) { return builder().url(url).connect(); }
+
+    /** For a client with other settings. */
+    public static Builder builder() { return new Builder(); }
+
+    /** The session's state. Only {@link Held#isValid} says whether a grant may be used. */
+    public State state() { return link.state; }
+
+    /** Tells the listener of each later state, in order, on another thread. */
+    public void onState(Consumer<State> listener) { link.listeners.add(listener); }
+
+    /** Opens primitives that are stored together, so that one transaction can change them all. */
+    public Primitives together(String key) {
+        return new Primitives(new Request.Target(link, new byte[0], Map.of("together", key), null));
+    }
+
+    /**
+     * Makes up to 64 calls at one moment, all of them or none. Their primitives are {@link #together}, or they
+     * use one primitive without partitions. Throws {@link NotAppliedException} if a step fails, or if its
+     * condition does not hold.
+     *
+     * <pre>{@code
+     * Step<Long> count = counter.step().increment();
+     * long done = client.transact(task.step().complete(), count).get(count);
+     * }</pre>
+     */
+    public Results transact(Step<?>... steps) { return transact(List.of(steps)); }
+
+    /** The same, with an {@link Option#timeout}. */
+    public Results transact(List<? extends Step<?>> steps, Option... options) {
+        return transaction(List.copyOf(steps), options).call();
+    }
+
+    /** The same, without waiting. */
+    public CompletableFuture<Results> transactAsync(List<? extends Step<?>> steps, Option... options) {
+        try {
+            return transaction(List.copyOf(steps), options).start();
+        } catch (NotAppliedException error) {
+            return CompletableFuture.failedFuture(error);
+        }
+    }
+
+    private Step<Results> transaction(List<Step<?>> steps, Option... options) {
+        var all = new Request(target, TRANSACT, Request.Mode.TAKE, options);
+        for (var step : steps) {
+            var one = step.request;
+            if (one.link != link) throw QuorateException.invalid("a step belongs to another client");
+            if (one.timeout != null) throw QuorateException.invalid("pass the timeout to transact, not to a step");
+            if (step.parts.size() > 1) throw new TooLargeException("a step has too many members", Retry.NEVER);
+            if (one.session != null && one.session.isOver) {
+                var error = new NotAppliedException("a step's grant is lost; none took effect", Retry.NEVER);
+                error.index = steps.indexOf(step);
+                throw error;
+            }
+            if (one.session != null) all.session = one.session;
+            all.ended.addAll(one.ended);
+            all.limited.putAll(one.limited);
+            all.fields.put(Wire.STEPS, Codec.FIELDS, Session.call(one.path, step.parts.get(0).bytes()));
+        }
+        return all.step(in -> new Results(steps, in.list(Wire.RESULT, Codec.FIELDS)));
+    }
+
+    /** Ends the session. Grants that are still held count as lost, and others can get them at once. */
+    @Override
+    public void close() { link.close(); }
+
+    /** The settings of a client. */
+    public static final class Builder {
+        String url, namespace, name, program, proxy, secret, token;
+        Duration timeout = Duration.ofSeconds(10);
+        Consumer<ObjectMapper> jackson = mapper -> {};
+
+        private Builder() {}
+
+        private Builder with(Runnable change) {
+            change.run();
+            return this;
+        }
+
+        /**
+         * The cluster; by default {@code QUORATE_URL}. {@code quorate://HOST:PORT,HOST:PORT/NAMESPACE} goes
+         * through a proxy, and {@code quorate+grpc://} to the nodes' gRPC ports. For TLS, write
+         * {@code quorates}, and add {@code ?ca=FILE&cert=FILE&key=FILE}.
+         */
+        public Builder url(String url) { return with(() -> this.url = url); }
+
+        /** The namespace of all primitives, in place of the URL's. */
+        public Builder namespace(String namespace) { return with(() -> this.namespace = namespace); }
+
+        /** The name of the session that operators see. */
+        public Builder name(String name) { return with(() -> this.name = name); }
+
+        /** For how long a silent program keeps its grants: 0.5 to 3600 seconds, by default 10. */
+        public Builder sessionTimeout(Duration timeout) {
+            if (Link.micros(timeout) < 500_000 || timeout.compareTo(Duration.ofHours(1)) > 0) {
+                throw QuorateException.invalid("a session's timeout is 0.5 to 3600 seconds, not " + timeout);
+            }
+            return with(() -> this.timeout = timeout);
+        }
+
+        /** The program {@code quorate} that runs the proxy; by default {@code QUORATE_PROGRAM}, or on the path. */
+        public Builder program(String program) { return with(() -> this.program = program); }
+
+        /** A proxy that runs already; by default {@code QUORATE_PROXY} and {@code QUORATE_PROXY_SECRET}. */
+        public Builder proxy(String address, String secret) {
+            this.secret = secret;
+            return with(() -> proxy = address);
+        }
+
+        /** The user's token; by default {@code QUORATE_TOKEN}. A proxy that runs already uses its own. */
+        public Builder token(String token) { return with(() -> this.token = token); }
+
+        /** Adjusts how Jackson converts values, as by a module or a naming strategy. */
+        public Builder jackson(Consumer<ObjectMapper> adjust) { return with(() -> jackson = adjust); }
+
+        /** Opens the session. Throws {@link UnavailableException} if no proxy or node answers. */
+        public Quorate connect() { return new Quorate(new Link(this)); }
+    }
+}

@@ -1,0 +1,66 @@
+package quorate;
+
+/** Why a call failed. Each kind has a subclass, such as {@link SessionLostException}. */
+public class QuorateException extends RuntimeException {
+    private static final long serialVersionUID = 1;
+
+    private final String kind;
+    Retry retry;
+    long index;
+    byte[] raw;
+    transient Object partial;
+
+    QuorateException(String kind, String message, Retry retry) {
+        super(message);
+        this.kind = kind;
+        this.retry = retry;
+    }
+
+    /** The name of the error in all languages, such as {@code SessionLost}. */
+    public String kind() { return kind; }
+
+    /** Whether the call may be repeated. */
+    public Retry retry() { return retry; }
+
+    /**
+     * For NotApplied, the step that failed, from 0. For QueueFull, how many values were added. For
+     * EntriesMissed, the first index that is left.
+     */
+    public long index() { return index; }
+
+    /** For Unreadable, the CBOR that does not fit the Java type; otherwise null. */
+    public byte[] raw() { return raw; }
+
+    /** For Unreadable, the result or event, with null in place of what does not fit; otherwise null. */
+    public Object partial() { return partial; }
+
+    QuorateException because(Throwable cause) {
+        initCause(cause);
+        return this;
+    }
+
+    QuorateException copy() { return Wire.error(kind, getMessage(), retry); }
+
+    static QuorateException invalid(String message) {
+        return new InvalidArgumentException(message, Retry.NEVER);
+    }
+
+    static QuorateException timedOut() { return new TimedOutException("the time limit is over", Retry.SAFE); }
+
+    static QuorateException interrupted() {
+        Thread.currentThread().interrupt();
+        return new CancelledException("the thread was interrupted", Retry.SAFE);
+    }
+
+    /** Reads the message {@code Error}. */
+    static QuorateException of(Fields in) {
+        var error = Wire.error(in.one(Wire.ERROR_KIND, Codec.STR), in.one(Wire.ERROR_MESSAGE, Codec.STR),
+            switch (in.one(Wire.ERROR_RETRY, Codec.STR)) {
+                case "safe" -> Retry.SAFE;
+                case "never" -> Retry.NEVER;
+                default -> Retry.AMBIGUOUS;
+            });
+        error.index = in.one(Wire.ERROR_INDEX, Codec.INT);
+        return error.because(in.optional(Wire.ERROR_CAUSE, Codec.ERROR));
+    }
+}

@@ -1,0 +1,118 @@
+package quorate;
+
+import java.io.ByteArrayOutputStream;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Function;
+
+/** The arguments of a call or of a handle, as generated methods collect them. */
+final class Request {
+    /** What a handle's calls are for. The handles that it opens inherit {@code named}. */
+    record Target(Link link, byte[] bytes, Map<String, Object> named, Held held) {}
+
+    /** One request on the wire, and how many members of a divided list came before it. */
+    record Part(byte[] bytes, int before) {}
+
+    enum Mode { READ, WRITE, TAKE, PULL }
+
+    private static final int PART_BYTES = 1 << 20, PART_MEMBERS = 10_000;
+    final Link link;
+    final String path;
+    final Mode mode;
+    final Fields fields = new Fields();
+    /** The grants that the call ends, and those whose time it limits. */
+    final List<Held> ended = new ArrayList<>();
+    final Map<Held, Duration> limited = new HashMap<>();
+    private final Target target;
+    private final Options options;
+    private final Map<String, Object> named = new HashMap<>();
+    private final List<byte[]> members = new ArrayList<>();
+    Duration timeout;
+    /** The only session in which the call makes sense; null if any will do. */
+    Session session;
+    /** Whether the result is just false if that session is over. */
+    boolean isFalseIfLost;
+
+    Request(Target target, String path, Mode mode, Option... options) {
+        this.target = target;
+        this.path = path;
+        this.mode = mode;
+        this.options = new Options(path, options);
+        link = target.link;
+        session = target.held == null ? null : target.held.session;
+        if (mode == null) target.named.forEach(this.options.left::putIfAbsent);
+        else timeout = this.options.take("timeout", Codec.SECONDS);
+    }
+
+    <T> Request put(int number, Codec<T> codec, T value, String name) {
+        fields.put(number, codec, value);
+        if (mode == null) named.put(name, value);
+        return this;
+    }
+
+    <T> Request option(int number, Codec<T> codec, String name) {
+        return options.left.containsKey(name) ? put(number, codec, options.take(name, codec), name) : this;
+    }
+
+    <T> Request putAll(int number, Codec<T> codec, Iterable<? extends T> values) {
+        fields.putAll(number, codec, values);
+        return this;
+    }
+
+    <T> Request split(int number, Codec<T> codec, Iterable<? extends T> values) {
+        values.forEach(value -> members.add(new Fields().put(number, codec, value).bytes()));
+        return this;
+    }
+
+    /** Call it before the grants are encoded. */
+    Request ends(Collection<? extends Held> grants) {
+        for (var held : grants) {
+            if (held.session.link != link) throw QuorateException.invalid("another client holds this grant");
+            if (!held.session.isOver) session = held.session;
+        }
+        ended.addAll(grants);
+        return this;
+    }
+
+    Request limits(Duration limit) {
+        limited.put(target.held, limit);
+        return this;
+    }
+
+    Request falseIfLost() {
+        isFalseIfLost = true;
+        return this;
+    }
+
+    Target target() { return options.allTaken(new Target(link, fields.bytes(), named, null)); }
+
+    /** The request for a gRPC call of its own. */
+    byte[] bytes(Session in) {
+        var own = Fields.parse(target.bytes, in).put(Wire.HELD_TARGET_SESSION, Codec.STR, in.id);
+        return new Fields().put(Wire.TARGET, Codec.FIELDS, own).addAll(fields).bytes();
+    }
+
+    Request checked() { return options.allTaken(this); }
+
+    <T> Step<T> step(Function<Fields, T> read) {
+        byte[] head = new Fields().put(Wire.TARGET, Codec.BYTES, target.bytes).addAll(fields).bytes();
+        var parts = new ArrayList<Part>();
+        int next = 0;
+        do {
+            var out = new ByteArrayOutputStream();
+            out.writeBytes(head);
+            int first = next;
+            while (next < members.size() && next - first < PART_MEMBERS
+                && (next == first || out.size() + members.get(next).length <= PART_BYTES)) {
+                out.writeBytes(members.get(next++));
+            }
+            parts.add(new Part(out.toByteArray(), first));
+        } while (next < members.size());
+        members.clear();
+        return new Step<>(checked(), parts, read);
+    }
+}

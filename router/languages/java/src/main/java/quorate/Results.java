@@ -1,0 +1,32 @@
+package quorate;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.function.Supplier;
+
+/** What the steps of a transaction returned. */
+public final class Results {
+    private final Map<Step<?>, Supplier<Object>> results = new HashMap<>();
+
+    Results(List<? extends Step<?>> steps, List<Fields> answers) {
+        for (int at = 0; at < steps.size(); at++) {
+            var step = steps.get(at);
+            try {
+                var error = answers.get(at).optional(Wire.RESULT_ERROR, Codec.ERROR);
+                if (error != null) throw error;
+                Object result = answers.get(at).one(Wire.RESULT_RESPONSE, Codec.FIELDS).decode(step.read);
+                results.put(step, () -> result);
+            } catch (QuorateException error) {
+                results.put(step, () -> { throw error; });
+            }
+        }
+    }
+
+    /** Returns a step's result. Throws if that cannot be read, although the transaction took effect. */
+    @SuppressWarnings("unchecked")
+    public <T> T get(Step<T> step) {
+        if (!results.containsKey(step)) throw QuorateException.invalid("the transaction has no such step");
+        return (T) results.get(step).get();
+    }
+}

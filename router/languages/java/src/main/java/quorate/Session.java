@@ -1,0 +1,198 @@
+package quorate;
+
+import io.grpc.CallOptions;
+import io.grpc.ClientCall;
+import io.grpc.Metadata;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import java.io.ByteArrayInputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.time.Duration;
+import java.util.LinkedHashMap;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+
+/** One session, on a connection of its own: its pings, its batch stream and its grants. Runs on the loop. */
+final class Session {
+    static final int MESSAGE_BYTES = 2 << 20;
+    private static final int UNDER_WAY_BYTES = 32 << 20;
+    private static final long OPENING_MICROS = 5_000_000;
+    private static final Metadata.Key<byte[]> ERROR =
+        Metadata.Key.of("quorate-error-bin", Metadata.BINARY_BYTE_MARSHALLER);
+    private static final Metadata.Key<String> AUTHORIZATION =
+        Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
+    private static final MethodDescriptor.Marshaller<byte[]> BYTES = new MethodDescriptor.Marshaller<>() {
+        @Override
+        public InputStream stream(byte[] data) { return new ByteArrayInputStream(data); }
+
+        @Override
+        public byte[] parse(InputStream in) {
+            try {
+                return in.readAllBytes();
+            } catch (IOException error) {
+                throw new UncheckedIOException(error);
+            }
+        }
+    };
+
+    final Link link;
+    final Map<Long, Held> grants = new ConcurrentHashMap<>();
+    final CompletableFuture<Void> disconnected = new CompletableFuture<>();
+    private final Endpoints.Connection connection;
+    private final Map<Long, Call> sent = new LinkedHashMap<>();
+    private final ClientCall<byte[], byte[]> pings;
+    private final Future<?> ticker;
+    private ClientCall<byte[], byte[]> batch;
+    private long until, lastId, weight;
+    volatile boolean isOver;
+    /** Null until the session is open. */
+    String id;
+
+    Session(Link link, Endpoints.Connection connection) {
+        this.link = link;
+        this.connection = connection;
+        pings = stream("/quorate.v1.SessionService/Open", Integer.MAX_VALUE, this::promised, error -> {
+            broke(error);
+            disconnected.complete(null);
+        });
+        disconnected.thenRun(connection.channel()::shutdownNow);
+        pings.sendMessage(clock().addAll(link.greeting).bytes());
+        until = Link.now() + OPENING_MICROS;
+        long period = Math.min(1_000_000, Link.micros(link.timeout) / 10);
+        ticker = link.loop.scheduleWithFixedDelay(this::ping, period, period, TimeUnit.MICROSECONDS);
+    }
+
+    /** Begins a gRPC call. {@code end} gets null if it ends well. */
+    ClientCall<byte[], byte[]> stream(String path, int window, Consumer<Fields> each, Consumer<QuorateException> end) {
+        var method = MethodDescriptor.newBuilder(BYTES, BYTES).setFullMethodName(path.substring(1))
+            .setType(MethodDescriptor.MethodType.BIDI_STREAMING).build();
+        var call = connection.channel().newCall(method, CallOptions.DEFAULT.withExecutor(link.loop));
+        var headers = new Metadata();
+        if (connection.secret() != null) headers.put(AUTHORIZATION, "Bearer " + connection.secret());
+        call.start(new ClientCall.Listener<>() {
+            private int received;
+
+            @Override
+            public void onMessage(byte[] data) {
+                if (window == Integer.MAX_VALUE && ++received % 1024 == 0) call.request(1024);
+                each.accept(Fields.parse(data, Session.this));
+            }
+
+            @Override
+            public void onClose(Status status, Metadata trailers) {
+                byte[] error = trailers.get(ERROR);
+                String why = status.getDescription() + (status.getCause() == null ? "" : ": " + status.getCause());
+                if (error != null) end.accept(QuorateException.of(Fields.parse(error, null)));
+                else if (status.getCode() == Status.Code.UNIMPLEMENTED) end.accept(QuorateException.invalid(why));
+                else end.accept(status.isOk() ? null : unavailable(why));
+            }
+        }, headers);
+        call.request(window);
+        return call;
+    }
+
+    private QuorateException unavailable(String why) {
+        return new UnavailableException(connection.address() + ": " + why, Retry.SAFE);
+    }
+
+    private static Fields clock() { return new Fields().put(Wire.OPEN_REQUEST_CLOCK, Codec.INT, Link.now()); }
+
+    void ping() {
+        if (Link.now() >= until) broke(unavailable("no answer in time"));
+        if (isOver || !pings.isReady()) return;
+        pings.sendMessage(clock().putAll(Wire.OPEN_REQUEST_HELD, Codec.INT, grants.keySet()).bytes());
+    }
+
+    private void promised(Fields in) {
+        long time = in.one(Wire.OPEN_RESPONSE_UNTIL, Codec.INT);
+        // Connecting may have used up most of the first promise.
+        if (isOver || id == null && time - Link.now() < Link.micros(link.timeout) / 2) return;
+        until = time;
+        var times = in.list(Wire.OPEN_RESPONSE_HELD_UNTIL, Codec.INT).iterator();
+        long pingedAt = in.one(Wire.OPEN_RESPONSE_CLOCK, Codec.INT);
+        for (long number : in.list(Wire.OPEN_RESPONSE_HELD, Codec.INT)) {
+            var held = grants.get(number);
+            long heldUntil = times.next();
+            if (held != null) held.promised(pingedAt, heldUntil);
+        }
+        link.enter(switch (in.one(Wire.OPEN_RESPONSE_STATE, Codec.STR)) {
+            case "connected" -> Quorate.State.CONNECTED;
+            case "lost" -> Quorate.State.LOST;
+            default -> Quorate.State.SUSPENDED;
+        });
+        if (id != null) return;
+        id = in.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
+        batch = stream("/quorate.v1.SessionService/Batch", Integer.MAX_VALUE, this::answered, this::broke);
+        batch.sendMessage(new Fields().put(Wire.BATCH_REQUEST_SESSION, Codec.STR, id).bytes());
+        link.opened();
+    }
+
+    /** Sends one message with calls from the queue, if there is room. Returns whether it did. */
+    boolean send(Set<Call> queue) {
+        if (Link.now() >= until) ping();
+        if (isOver || id == null) return false;
+        var message = new Fields();
+        int size = 0;
+        for (var calls = queue.iterator(); calls.hasNext(); calls.remove()) {
+            var call = calls.next();
+            if (size + call.weight() > MESSAGE_BYTES) break;
+            if (weight > UNDER_WAY_BYTES && call.request.session == null) break;
+            size += call.weight();
+            weight += call.weight();
+            call.session = this;
+            sent.put(call.id = ++lastId, call);
+            message.put(Wire.BATCH_REQUEST_CALLS, Codec.FIELDS,
+                call(call.request.path, call.bytes()).put(Wire.CALL_ID, Codec.INT, call.id));
+        }
+        if (size > 0) batch.sendMessage(message.bytes());
+        return size > 0;
+    }
+
+    static Fields call(String path, byte[] request) {
+        return new Fields().put(Wire.CALL_METHOD, Codec.STR, path).put(Wire.CALL_REQUEST, Codec.BYTES, request);
+    }
+
+    void giveUp(long callId) {
+        var call = new Fields().put(Wire.CALL_ID, Codec.INT, callId);
+        batch.sendMessage(new Fields().put(Wire.BATCH_REQUEST_CALLS, Codec.FIELDS, call).bytes());
+    }
+
+    private void answered(Fields in) {
+        for (var one : in.list(Wire.BATCH_RESPONSE_RESULTS, Codec.FIELDS)) {
+            var call = sent.remove(one.one(Wire.RESULT_ID, Codec.INT));
+            if (call == null) continue;
+            weight -= call.weight();
+            call.answered(one.one(Wire.RESULT_RESPONSE, Codec.BYTES), one.optional(Wire.RESULT_ERROR, Codec.ERROR));
+        }
+        link.flushSoon();
+    }
+
+    private void broke(QuorateException error) {
+        if (isOver) return;
+        var why = error == null ? unavailable("the session has ended") : error;
+        end(why);
+        disconnected.complete(null);
+        link.failed(why);
+    }
+
+    void close(QuorateException why) {
+        end(why);
+        pings.sendMessage(clock().put(Wire.OPEN_REQUEST_CLOSE, Codec.BOOL, true).bytes());
+        link.unless(disconnected, Duration.ofSeconds(id == null ? 0 : 3), () -> disconnected.complete(null));
+    }
+
+    private void end(QuorateException why) {
+        isOver = true;
+        ticker.cancel(false);
+        grants.values().forEach(Held::isLost);
+        sent.values().forEach(call -> call.cutOff(why));
+        sent.clear();
+    }
+}

@@ -1,0 +1,48 @@
+package quorate;
+
+import java.util.Optional;
+import java.util.function.Function;
+
+/**
+ * The changes of a primitive, without a gap, from the moment at which it is returned. When its session is lost
+ * it goes on in the next one, or fails if it has no position yet.
+ */
+public final class Watch<E> extends Cursor<E> {
+    private final int told, asked;
+    private final int[] starts;
+    private volatile String position;
+
+    /** Takes the numbers of the position in responses and in the request, and of the fields that it replaces. */
+    Watch(Request request, Function<Fields, E> read, int told, int asked, int... starts) {
+        super(request, read);
+        this.told = told;
+        this.asked = asked;
+        this.starts = starts;
+        try {
+            for (long deadline = deadline(request.timeout); !hasBegun; ) receive(deadline);
+        } catch (QuorateException error) {
+            close();
+            throw error;
+        }
+    }
+
+    /** Where another watch can go on after the events that were returned: see {@link Option#position}. */
+    public Optional<String> position() { return Optional.ofNullable(position); }
+
+    @Override
+    boolean hasItem(Fields response) { return response.raw(Wire.RESULT) != null; }
+
+    @Override
+    void passed(Fields response) {
+        hasBegun = true;
+        position = response.optional(told, Codec.STR);
+    }
+
+    @Override
+    boolean resumes() {
+        if (position == null) return !hasBegun;
+        for (int number : starts) request.fields.remove(number);
+        request.fields.put(asked, Codec.STR, position);
+        return true;
+    }
+}
