@@ -1,0 +1,292 @@
+package quorate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"time"
+)
+
+const (
+	firstField  = 1 // The target of a request, the session of a target, and the result of a response.
+	partBytes   = 1 << 20
+	partMembers = 10_000
+)
+
+// Option is an optional argument. Each call lists those it takes, and fails with [ErrInvalidArgument] for
+// any other. The zero Option does nothing.
+type Option struct {
+	name  string
+	value any
+}
+
+// parameter is the field that an option goes into.
+type parameter struct {
+	option string
+	number int
+	kind   string
+}
+
+type method struct {
+	path                      string
+	reads, takes, pulls, ends bool
+	splits, position          int // The fields of a list that may be divided, and of a watch's position.
+	options                   []parameter
+}
+
+func putOptions(w *writer, of string, parameters []parameter, options []Option) {
+	for _, o := range options {
+		at := slices.IndexFunc(parameters, func(p parameter) bool { return p.option == o.name })
+		if at < 0 && o.name != "" {
+			w.fail(invalid("%s has no option %s", of, o.name))
+		} else if at >= 0 && !putOption(w, parameters[at].number, parameters[at].kind, o.value) {
+			w.fail(invalid("%s of %s takes %s, not %T", o.name, of, parameters[at].kind, o.value))
+		}
+	}
+}
+
+func putOption(w *writer, n int, kind string, value any) bool {
+	switch it := reflect.ValueOf(value); {
+	case kind == "key" || kind == "value":
+		putValue(w, n, value)
+	case kind == "int" && it.CanInt():
+		putInt(w, n, it.Int())
+	case (kind == "str" || kind == "bytes" || kind == "position") && it.Kind() == reflect.String:
+		putStr(w, n, it.String())
+	default:
+		return kind == "bool" && putAs(w, n, value, putBool) ||
+			kind == "bytes" && putAs(w, n, value, putBytes) ||
+			kind == "seconds" && putAs(w, n, value, putSeconds) ||
+			kind == "ReadLevel" && putAs(w, n, value, putReadLevel) ||
+			kind == "str" && putAs(w, n, value, func(w *writer, n int, all []string) { putList(w, n, all, putStr) })
+	}
+	return true
+}
+
+func putAs[T any](w *writer, n int, value any, put func(*writer, int, T)) bool {
+	it, ok := value.(T)
+	if ok {
+		put(w, n, it)
+	}
+	return ok
+}
+
+// handle says which object calls are for.
+type handle struct {
+	link    *link
+	lease   *Lease
+	given   []Option
+	target  []byte
+	refused error
+}
+
+func (h handle) open(name string, target []parameter, options []Option, arguments ...Option) handle {
+	var w writer
+	given := slices.Concat(h.given, options, arguments)
+	putOptions(&w, name, target, given)
+	return handle{link: h.link, given: given, target: w.data, refused: w.err}
+}
+
+type request struct {
+	writer
+	link   *link
+	lease  *Lease // The grant whose method it is, if any.
+	method *method
+	limit  *time.Duration // A task's new time limit.
+	steps  []*request
+}
+
+// Step is a call for [Client.Transact], and then has its result. It is not for concurrent use.
+type Step[T any] struct {
+	request
+	outcome reader
+	get     func(field, *T)
+	result  T
+	found   bool
+}
+
+// OptionalStep is a [Step] whose result may be missing.
+type OptionalStep[T any] struct{ *Step[T] }
+
+// AnyStep is a [Step] or an [OptionalStep].
+type AnyStep interface {
+	reset(error) *request
+	decode(*session, []byte)
+}
+
+// Result returns what the method would. It fails with [ErrNotApplied] unless the transaction has succeeded.
+func (s *Step[T]) Result() (T, error) { return s.result, s.outcome.err }
+
+// Result returns what the method would. It fails with [ErrNotApplied] unless the transaction has succeeded.
+func (s OptionalStep[T]) Result() (T, bool, error) { return s.result, s.found, s.outcome.err }
+
+var errNoResult = failure(ErrNotApplied, RetryNever, "the step has no result: see Transact", nil)
+
+func newStep[T any](h *handle, m *method, options []Option, get func(field, *T)) *Step[T] {
+	s := &Step[T]{request: request{link: h.link, lease: h.lease, method: m}, get: get}
+	s.data, s.err, s.outcome.err = make([]byte, 0, len(h.target)+64), h.refused, errNoResult
+	if h.lease != nil {
+		s.leases = []*Lease{h.lease}
+	}
+	putBytes(&s.writer, firstField, h.target)
+	putOptions(&s.writer, m.path, m.options, options)
+	return s
+}
+
+func (s *Step[T]) reset(err error) *request {
+	s.result, s.found, s.outcome.err = *new(T), false, err
+	return &s.request
+}
+
+// decode adds a response to the result.
+func (s *Step[T]) decode(from *session, response []byte) {
+	s.outcome.session = from
+	for f := s.outcome.read(response); f.next(); {
+		if f.number == firstField {
+			s.found = true
+			s.get(f, &s.result)
+		}
+	}
+}
+
+func (s *Step[T]) do(ctx context.Context) error {
+	_, err := s.run(ctx)
+	return err
+}
+
+func (s *Step[T]) find(ctx context.Context) (T, bool, error) {
+	result, err := s.run(ctx)
+	return result, s.found, err
+}
+
+func (s *Step[T]) run(ctx context.Context) (T, error) {
+	if s.reset(nil); s.err != nil {
+		return s.result, s.err
+	}
+	parts := []part{{data: s.data}}
+	if s.method.splits != 0 && len(s.data) > partMembers {
+		parts = s.split()
+	}
+	for _, p := range parts {
+		if len(p.data) > requestBytesMax {
+			return s.result, tooLarge(p.data)
+		}
+	}
+	var failed error
+	for _, p := range parts {
+		from, response, err := s.send(ctx, p.data)
+		if err == nil && failed == nil {
+			s.decode(from, response)
+		} else if _, isBool := any(&s.result).(*bool); isBool && err == errUnsent {
+			break // The answer about a grant that is gone is false.
+		} else if failed == nil {
+			e := *err
+			if p.before > 0 && !s.method.reads {
+				e.Retry = RetryAmbiguous
+				e.Message += fmt.Sprintf(" (the first %d members took effect)", p.before)
+			}
+			if e.Kind == ErrQueueFull {
+				e.Index += int64(p.before)
+			}
+			if failed = &e; !s.method.ends {
+				break
+			}
+		}
+	}
+	return s.result, cmp.Or(failed, s.outcome.err)
+}
+
+func tooLarge(data []byte) error {
+	return failure(ErrTooLarge, RetryNever, fmt.Sprintf("a request of %d bytes exceeds 2 MiB", len(data)), nil)
+}
+
+// send waits for a session, and for another if the request was not sent or only reads.
+func (r *request) send(ctx context.Context, data []byte) (s *session, response []byte, err *Error) {
+	for {
+		if ctx.Err() != nil && !r.method.ends {
+			return nil, nil, cancelled(ctx, RetrySafe)
+		}
+		for _, l := range r.leases { // Their ids are those of one session.
+			if l.link != r.link {
+				return nil, nil, invalid("the grant belongs to another client")
+			}
+			if s = r.leases[0].session; l.session != s {
+				return nil, nil, errUnsent
+			}
+		}
+		if len(r.leases) == 0 {
+			if s, err = r.link.await(ctx); err != nil {
+				return nil, nil, err
+			}
+		}
+		if response, err = s.exchange(ctx, r, data); err != errUnsent || len(r.leases) > 0 {
+			return s, response, err
+		}
+	}
+}
+
+// part is a request with some members of a long list.
+type part struct {
+	data   []byte
+	before int // The members of earlier parts.
+}
+
+// sift returns the encoded fields of a message for which test holds, and the message without them.
+func sift(message []byte, test func(number int) bool) (chosen [][]byte, others []byte) {
+	for f := new(reader).read(message); f.next(); message = f.rest {
+		if whole := message[:len(message)-len(f.rest)]; test(f.number) {
+			chosen = append(chosen, whole)
+		} else {
+			others = append(others, whole...)
+		}
+	}
+	return chosen, slices.Clip(others)
+}
+
+func (r *request) split() []part {
+	members, shared := sift(r.data, func(n int) bool { return n == r.method.splits })
+	parts := []part{{data: shared}}
+	for i, member := range members {
+		if p := parts[len(parts)-1]; i-p.before == partMembers || i > 0 && len(p.data)+len(member) > partBytes {
+			parts = append(parts, part{shared, i})
+		}
+		last := &parts[len(parts)-1]
+		last.data = append(last.data, member...)
+	}
+	return parts
+}
+
+// Transact makes up to 64 calls at one moment, all of them or none. Each step then has its result. All
+// primitives come from the same [Client.Together], or all steps use one primitive without partitions. No step
+// may wait for other clients. Each sees what the earlier ones changed.
+//
+// It fails with [ErrNotApplied] if a step fails, or if its condition does not hold.
+func (h *Client) Transact(ctx context.Context, steps ...AnyStep) error {
+	all := newStep(&h.handle, &methodClient_Transact, nil, func(f field, at *int) {
+		if _, response, err := readResult(f.fields()); *at >= len(steps) {
+			f.fail(failure(ErrProtocolError, RetryAmbiguous, "there are more results than steps", nil))
+		} else if err != nil {
+			steps[*at].reset(err)
+		} else {
+			steps[*at].reset(nil)
+			steps[*at].decode(f.session, response)
+		}
+		*at++
+	})
+	for i, step := range steps {
+		r, start := step.reset(errNoResult), len(all.data)
+		if all.fail(r.err); r.link != h.link {
+			all.fail(invalid("step %d belongs to another client", i+1))
+		}
+		if slices.ContainsFunc(r.leases, func(l *Lease) bool { return l.session.ctx.Err() != nil }) {
+			all.fail(&Error{Kind: ErrNotApplied, Retry: RetryNever, Index: int64(i), Message: errUnsent.Message})
+		}
+		putStr(&all.writer, callMethod, r.method.path)
+		putBytes(&all.writer, callRequest, r.data)
+		all.enclose(transactRequestSteps, start)
+		all.steps, all.leases = append(all.steps, r), append(all.leases, r.leases...)
+	}
+	return all.do(ctx)
+}

@@ -1,0 +1,10 @@
+//go:build !linux
+
+package quorate
+
+import "time"
+
+var started = time.Now()
+
+// clock is in microseconds. On some systems it stops while the computer is suspended.
+func clock() int64 { return time.Since(started).Microseconds() }

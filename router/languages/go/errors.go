@@ -1,0 +1,133 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Kind is a kind of [Error], for [errors.Is]. An error also matches the more general kinds of its own.
+type Kind string
+
+func (k Kind) Error() string { return "quorate: " + string(k) }
+
+// ErrReleased is why a [Lease] ends that the program itself has given up.
+const ErrReleased Kind = "Released"
+
+// Retry says whether a call that failed may be repeated.
+type Retry string
+
+// What is known about a call that failed.
+const (
+	RetrySafe      Retry = "safe"      // It took no effect.
+	RetryAmbiguous Retry = "ambiguous" // It may have taken effect.
+	RetryNever     Retry = "never"     // The same call cannot succeed.
+)
+
+// Error says why a call failed. If its context has ended, [errors.Is] finds that context's error, too.
+type Error struct {
+	Kind    Kind
+	Message string
+	Retry   Retry
+	// ErrNotApplied: the step that failed, from 0. ErrQueueFull: how many values were added.
+	// ErrEntriesMissed: the first index that is left.
+	Index int64
+	// ErrUnreadable: the key or value that could not be decoded. The call itself took effect.
+	Raw Raw
+	// What led to it, if anything. ErrNotApplied: the error of the step.
+	Cause error
+}
+
+func (e *Error) Error() string {
+	if e.Cause != nil {
+		return fmt.Sprintf("%v: %s: %v", e.Kind, e.Message, e.Cause)
+	}
+	return fmt.Sprintf("%v: %s", e.Kind, e.Message)
+}
+
+// Unwrap returns the cause.
+func (e *Error) Unwrap() error { return e.Cause }
+
+// Is reports whether the error is of that [Kind].
+func (e *Error) Is(target error) bool {
+	for kind := e.Kind; kind != ""; kind = kind.parent() {
+		if target == kind {
+			return true
+		}
+	}
+	return false
+}
+
+// RetryOf says whether the call that returned the error may be repeated.
+func RetryOf(err error) Retry {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Retry
+	}
+	return RetryAmbiguous
+}
+
+func failure(kind Kind, retry Retry, message string, cause error) *Error {
+	return &Error{Kind: kind, Retry: retry, Message: message, Cause: cause}
+}
+
+func invalid(format string, arguments ...any) *Error {
+	return failure(ErrInvalidArgument, RetryNever, fmt.Sprintf(format, arguments...), nil)
+}
+
+func cancelled(ctx context.Context, retry Retry) *Error {
+	cause := context.Cause(ctx)
+	if cause != ctx.Err() { // Only as text: the kind of a lost lease says nothing about this call.
+		cause = fmt.Errorf("%w (%v)", ctx.Err(), cause)
+	}
+	return failure(ErrCancelled, retry, "the caller gave up", cause)
+}
+
+func readError(f field) *Error {
+	e := new(Error)
+	for f.next() {
+		switch f.number {
+		case errorKind:
+			e.Kind = Kind(f.data)
+		case errorMessage:
+			e.Message = string(f.data)
+		case errorRetry:
+			e.Retry = Retry(f.data)
+		case errorIndex:
+			e.Index = int64(f.bits)
+		case errorCause:
+			e.Cause = readError(f.fields())
+		}
+	}
+	return e
+}
+
+// receive returns the next message of a stream, or io.EOF, or an *Error.
+func receive(stream grpc.ClientStream) (data []byte, err error) {
+	if err = stream.RecvMsg(&data); err == nil || err == io.EOF {
+		return data, err
+	}
+	if found := stream.Trailer().Get("quorate-error-bin"); len(found) > 0 {
+		return nil, readError(new(reader).read([]byte(found[0])))
+	}
+	return nil, transportError(err)
+}
+
+func transportError(err error) *Error {
+	switch text := status.Convert(err).Message(); status.Code(err) {
+	case codes.Unauthenticated:
+		return failure(ErrUnauthenticated, RetryNever, text, nil)
+	case codes.InvalidArgument, codes.Unimplemented:
+		return invalid("%s", text)
+	case codes.ResourceExhausted:
+		return failure(ErrOverloaded, RetrySafe, text, nil)
+	case codes.Unavailable, codes.Canceled:
+		return failure(ErrUnavailable, RetrySafe, text, nil)
+	default:
+		return failure(ErrFailed, RetryAmbiguous, text, nil)
+	}
+}

@@ -1,0 +1,182 @@
+package quorate
+
+import (
+	"context"
+	"time"
+)
+
+// Lease is the part of every grant that says whether the program may still rely on it. It ends before the
+// cluster gives the same to anyone else, and once it is lost it stays lost.
+type Lease struct {
+	handle
+	session *session
+	held    int64
+
+	// The session's mutex guards the rest.
+	until     int64
+	ended     error
+	settled   bool  // The service has confirmed its end.
+	suspended int   // Transactions under way that would end it.
+	extending int   // Changes of its time limit that are under way.
+	extended  int64 // Pings up to this time may not know its time limit.
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	timer     *time.Timer
+}
+
+func (s *session) hold(l *Lease) {
+	var target writer
+	putInt(&target, heldTargetHeld, l.held)
+	l.session, l.handle = s, handle{link: s.link, target: target.data, lease: l}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l.ended = s.ended; l.ended == nil {
+		s.leases[l.held] = l
+	}
+}
+
+func (l *Lease) asLease() *Lease { return l }
+
+// Valid reports whether the program may rely on the grant now.
+func (l *Lease) Valid() bool { return l.Err() == nil }
+
+// Err is nil while the grant is valid. Then it is [ErrReleased], [ErrClientClosed], or [ErrSessionLost] for
+// any kind of loss.
+func (l *Lease) Err() error {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	return l.check(clock())
+}
+
+// Remaining returns for how long the grant is safe without further word from the cluster; 0 if it has ended.
+func (l *Lease) Remaining() time.Duration {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	if now := clock(); l.check(now) == nil {
+		return microseconds(l.until - now)
+	}
+	return 0
+}
+
+// Context returns a context that ends with the grant. [context.Cause] then gives [Lease.Err].
+//
+// A transaction that would end the grant ends the context at once. If it is not applied, ask for a new one.
+func (l *Lease) Context() context.Context {
+	l.session.mu.Lock()
+	defer l.session.mu.Unlock()
+	now := clock()
+	err := l.check(now)
+	if l.ctx == nil {
+		l.ctx, l.cancel = context.WithCancelCause(context.Background())
+		l.timer = time.AfterFunc(microseconds(l.until-now), func() {
+			l.session.mu.Lock()
+			defer l.session.mu.Unlock()
+			l.setUntil(l.until, clock())
+		})
+	}
+	ctx := leaseContext{l.ctx, l}
+	if err != nil {
+		l.interrupt(err)
+	}
+	return ctx
+}
+
+// leaseContext looks at the clock at each use, since the timer is late in a process that was frozen.
+type leaseContext struct {
+	context.Context
+	lease *Lease
+}
+
+func (c leaseContext) Done() <-chan struct{} { c.lease.Valid(); return c.Context.Done() }
+func (c leaseContext) Err() error            { c.lease.Valid(); return c.Context.Err() }
+
+func (l *Lease) briefly(release func(context.Context) (bool, error)) (bool, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), l.link.SessionTimeout)
+	defer cancel()
+	return release(ctx)
+}
+
+func microseconds(n int64) time.Duration { return time.Duration(n) * time.Microsecond }
+
+// The following need the session's mutex.
+
+func (l *Lease) check(now int64) error {
+	if l.ended == nil && now >= l.until {
+		l.end(failure(ErrSessionLost, RetryNever, "the grant was taken away, or its time has run out", nil))
+	}
+	if l.suspended > 0 {
+		return ErrReleased
+	}
+	return l.ended
+}
+
+func (l *Lease) setUntil(until, now int64) {
+	l.check(now) // A late promise revives nothing.
+	l.until = until
+	if l.check(now) == nil && l.ctx != nil {
+		l.timer.Reset(microseconds(until - now))
+	}
+}
+
+func (l *Lease) end(why error) {
+	if l.ended == nil {
+		l.ended = why
+		delete(l.session.leases, l.held)
+		l.interrupt(why)
+	}
+}
+
+func (l *Lease) interrupt(why error) {
+	if l.ctx != nil {
+		l.cancel(why)
+		l.timer.Stop()
+		l.ctx = nil
+	}
+}
+
+// prepare takes from the grants what the request may take, before it is sent.
+func (r *request) prepare(isStep bool) {
+	for _, l := range r.leases {
+		switch {
+		case r.limit != nil:
+			now := clock()
+			l.extending++
+			if *r.limit > 0 { // The service refuses any other.
+				l.setUntil(min(l.until, now+r.limit.Microseconds()/100*98), now)
+			}
+		case r.method.ends && isStep:
+			l.suspended++
+			l.interrupt(ErrReleased)
+		case r.method.ends:
+			l.end(ErrReleased)
+		}
+	}
+	for _, step := range r.steps {
+		step.prepare(true)
+	}
+}
+
+// settle tells the grants the outcome of a prepared request.
+func (r *request) settle(isStep bool, e *Error) {
+	for _, l := range r.leases {
+		switch {
+		case r.limit != nil:
+			l.extending--
+			l.extended = clock()
+			wake(l.session.pingNow)
+		case r.method.ends && isStep:
+			l.suspended--
+			if e == nil {
+				l.end(ErrReleased)
+				l.ended, l.settled = ErrReleased, true // A promise may have reported that as a loss.
+			} else if e.Retry != RetrySafe && e.Kind != ErrNotApplied && e.Kind != ErrInvalidArgument {
+				l.end(ErrReleased)
+			}
+		case r.method.ends && e == nil && r.method.splits == 0:
+			l.settled = true
+		}
+	}
+	for _, step := range r.steps {
+		step.settle(true, e)
+	}
+}

@@ -1,0 +1,365 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"runtime"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+const (
+	messageBytesMax = 2 << 20
+	requestBytesMax = messageBytesMax - 1024
+	weightMax       = 32 << 20 // Of the calls under way. Each weighs its request and callWeight.
+	callWeight      = 2048
+)
+
+// errUnsent ends a call that was not sent because its session, or its grant, is over.
+var errUnsent = failure(ErrSessionLost, RetrySafe, "the grant was released, or lost with its session", nil)
+
+// session is one connection, with a stream for pings and one for calls. It never recovers from a failure.
+type session struct {
+	link             *link
+	id               string
+	conn             *grpc.ClientConn
+	ctx              context.Context
+	cancel           context.CancelCauseFunc
+	pings, batch     grpc.ClientStream
+	pingNow, sendNow chan struct{}
+	expiry           *time.Timer
+
+	mu             sync.Mutex
+	ended          error
+	state          State
+	leases         map[int64]*Lease
+	calls          map[int64]*call
+	urgent, queued []*call // Only the latter wait while too much is under way.
+	lastID         int64
+	weight         int
+}
+
+// call is one attempt at a request. One without a request gives up the call with its id.
+type call struct {
+	id             int64
+	request        *request
+	data, response []byte
+	weight         int // 0 until it is sent.
+	err            *Error
+	done           chan struct{}
+}
+
+func wake(signal chan struct{}) {
+	select {
+	case signal <- struct{}{}:
+	default:
+	}
+}
+
+// stream begins a gRPC call with the message that first returns once there is a connection.
+func (s *session) stream(ctx context.Context, path string, first func(*writer)) (grpc.ClientStream, error) {
+	stream, err := s.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, path)
+	if err == nil {
+		var w writer
+		first(&w)
+		err = stream.SendMsg(w.data)
+	}
+	if err != nil && err != io.EOF { // After io.EOF, receiving tells the reason.
+		return nil, transportError(err)
+	}
+	return stream, nil
+}
+
+func (s *session) open() (err error) {
+	s.pings, err = s.stream(s.ctx, "/quorate.v1.SessionService/Open", func(w *writer) {
+		putInt(w, openRequestClock, clock())
+		putSeconds(w, openRequestTimeout, s.link.SessionTimeout)
+		putStr(w, openRequestName, s.link.Name)
+		if s.link.Namespace != "" {
+			putStr(w, openRequestNamespace, s.link.Namespace)
+		}
+	})
+	if err == nil {
+		err = s.receivePromise()
+	}
+	if err == nil {
+		s.batch, err = s.stream(s.ctx, "/quorate.v1.SessionService/Batch", func(w *writer) {
+			putStr(w, batchRequestSession, s.id)
+		})
+	}
+	return err
+}
+
+// run serves the session until it fails or the client is closed.
+func (s *session) run() {
+	var tasks sync.WaitGroup
+	for _, step := range []func() error{s.receivePromise, s.receiveResults} {
+		tasks.Go(func() {
+			err := step()
+			for err == nil {
+				err = step()
+			}
+			if err == io.EOF || s.link.ctx.Err() == nil { // Closing awaits the orderly end of the pings.
+				s.cancel(err)
+			}
+		})
+	}
+	tasks.Go(s.sendPings)
+	tasks.Go(s.sendCalls)
+	select {
+	case <-s.ctx.Done():
+		s.end(failure(ErrSessionLost, RetryNever, fmt.Sprint("the session ended: ", context.Cause(s.ctx)), nil))
+	case <-s.link.ctx.Done():
+		s.end(errClosed)
+		wake(s.pingNow)
+		pause(s.ctx, closeTime)
+	}
+	s.disconnect()
+	tasks.Wait()
+}
+
+func (s *session) disconnect() {
+	s.cancel(nil)
+	s.expiry.Stop()
+	s.conn.Close()
+}
+
+// end ends all grants and calls.
+func (s *session) end(why *Error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.ended, s.state, s.urgent, s.queued = why, Lost, nil, nil
+	for _, l := range s.leases {
+		l.end(why)
+	}
+	for _, c := range s.calls {
+		if c.weight == 0 || c.request.method.reads {
+			s.finish(c, errUnsent)
+		} else {
+			s.finish(c, failure(ErrOutcomeUnknown, RetryAmbiguous, "the call was sent, but "+why.Message, nil))
+		}
+	}
+}
+
+func (s *session) sendPings() {
+	ticker := time.NewTicker(min(time.Second, s.link.SessionTimeout/10))
+	defer ticker.Stop()
+	for closes := false; !closes; {
+		select {
+		case <-ticker.C:
+		case <-s.pingNow:
+		case <-s.ctx.Done():
+			return
+		}
+		var w writer
+		s.mu.Lock()
+		now := clock()
+		for id, l := range s.leases {
+			if l.check(now); l.ended == nil {
+				putInt(&w, openRequestHeld, id)
+			}
+		}
+		closes = s.ended == errClosed
+		s.mu.Unlock()
+		putInt(&w, openRequestClock, now)
+		putBool(&w, openRequestClose, closes)
+		if s.pings.SendMsg(w.data) != nil {
+			return // The receiver learns why.
+		}
+	}
+}
+
+func (s *session) receivePromise() error {
+	data, err := receive(s.pings)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var pinged, until int64
+	var held, heldUntil []int64
+	f := new(reader).read(data)
+	for f.next() {
+		switch f.number {
+		case openResponseSession:
+			if s.id == "" {
+				s.id = string(f.data)
+			}
+		case openResponseState:
+			s.state = State(f.data)
+		case openResponseClock:
+			getInt(f, &pinged)
+		case openResponseUntil:
+			getInt(f, &until)
+		case openResponseHeld:
+			getPacked(getInt)(f, &held)
+		case openResponseHeldUntil:
+			getPacked(getInt)(f, &heldUntil)
+		}
+	}
+	if f.err != nil || len(held) != len(heldUntil) {
+		return errors.New("the service has sent a damaged promise")
+	}
+	now := clock()
+	s.expiry.Reset(microseconds(until - now))
+	for i, id := range held {
+		if l := s.leases[id]; l != nil && (heldUntil[i] == 0 || l.extending == 0 && pinged > l.extended) {
+			l.setUntil(heldUntil[i], now)
+		}
+	}
+	return nil
+}
+
+// exchange sends a request once, and waits for its response.
+func (s *session) exchange(ctx context.Context, r *request, data []byte) ([]byte, *Error) {
+	c := &call{request: r, data: data, done: make(chan struct{})}
+	s.mu.Lock()
+	if s.ended != nil || r.lease != nil && r.lease.settled && r.method.ends {
+		s.mu.Unlock()
+		return nil, errUnsent
+	}
+	r.prepare(false)
+	s.lastID++
+	c.id, s.calls[s.lastID] = s.lastID, c
+	if len(r.leases) > 0 {
+		s.urgent = append(s.urgent, c)
+	} else {
+		s.queued = append(s.queued, c)
+	}
+	s.mu.Unlock()
+	wake(s.sendNow)
+	if len(r.leases) > 0 && context.Cause(ctx) == ErrReleased { // As in task.Complete(task.Context()).
+		limit := s.link.SessionTimeout
+		if deadline, ok := ctx.Deadline(); ok {
+			limit = time.Until(deadline)
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.Background(), limit)
+		defer cancel()
+	}
+	select {
+	case <-c.done:
+		return c.response, c.err
+	case <-ctx.Done():
+	}
+	if !s.giveUp(c) && !r.method.takes {
+		if r.method.reads {
+			return nil, cancelled(ctx, RetrySafe)
+		}
+		return nil, cancelled(ctx, RetryAmbiguous)
+	}
+	if <-c.done; c.err != nil && c.err.Kind == ErrCancelled {
+		return nil, cancelled(ctx, c.err.Retry)
+	}
+	return c.response, c.err
+}
+
+// giveUp reports whether the call has its outcome already.
+func (s *session) giveUp(c *call) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.calls[c.id] == nil || c.request.method.ends:
+	case c.weight == 0:
+		s.finish(c, &Error{Kind: ErrCancelled, Retry: RetrySafe})
+	default:
+		s.urgent = append(s.urgent, &call{id: c.id})
+		wake(s.sendNow)
+	}
+	return s.calls[c.id] == nil
+}
+
+// finish needs the mutex.
+func (s *session) finish(c *call, err *Error) {
+	delete(s.calls, c.id)
+	s.weight -= c.weight
+	c.request.settle(false, err)
+	c.err, c.data, c.request = err, nil, nil
+	close(c.done)
+}
+
+func (s *session) sendCalls() {
+	for room := 0; ; {
+		select {
+		case <-s.sendNow:
+		case <-s.ctx.Done():
+			return
+		}
+		runtime.Gosched() // Callers that are ready to run get into the same message.
+		w := writer{data: make([]byte, 0, room)}
+		s.mu.Lock()
+		s.urgent = s.pack(&w, s.urgent, true)
+		s.queued = s.pack(&w, s.queued, false)
+		s.mu.Unlock()
+		if room = min(len(w.data), 16<<10); room > 0 && s.batch.SendMsg(w.data) != nil {
+			return // The receiver learns why.
+		}
+	}
+}
+
+// pack writes the calls that fit into a message, and returns the others.
+func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
+	for i, c := range calls {
+		if s.calls[c.id] != nil {
+			start := len(w.data)
+			if s.ctx.Err() != nil || !urgent && s.weight > weightMax {
+				return calls[i:]
+			}
+			if start+len(c.data) > requestBytesMax {
+				wake(s.sendNow)
+				return calls[i:]
+			}
+			putInt(w, callID, c.id)
+			if c.request != nil {
+				putStr(w, callMethod, c.request.method.path)
+				putBytes(w, callRequest, c.data)
+				c.weight = len(c.data) + callWeight
+				s.weight += c.weight
+			}
+			w.enclose(batchRequestCalls, start)
+		}
+		calls[i] = nil
+	}
+	return calls[:0]
+}
+
+func (s *session) receiveResults() error {
+	data, err := receive(s.batch)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f := new(reader).read(data)
+	for f.next() {
+		if f.number == batchResponseResults {
+			id, response, err := readResult(f.fields())
+			if c := s.calls[id]; c != nil && f.err == nil {
+				c.response = response
+				s.finish(c, err)
+			}
+		}
+	}
+	if len(s.queued) > 0 {
+		wake(s.sendNow)
+	}
+	return f.err
+}
+
+func readResult(f field) (id int64, response []byte, err *Error) {
+	for f.next() {
+		switch f.number {
+		case resultID:
+			id = int64(f.bits)
+		case resultResponse:
+			response = f.data
+		case resultError:
+			err = readError(f.fields())
+		}
+	}
+	return id, response, err
+}

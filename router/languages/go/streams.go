@@ -1,0 +1,168 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+// feed is a listing or a watch: one gRPC call after another.
+type feed struct {
+	*request
+	ctx       context.Context
+	arguments []byte // The request that continues it without a gap or a repetition; nil if there is none.
+	after     Position
+	stream    grpc.ClientStream
+	stop      func()
+}
+
+func (r *request) feed(ctx context.Context) *feed {
+	return &feed{request: r, ctx: ctx, arguments: r.data, stop: func() {}}
+}
+
+// next returns the next response, or io.EOF.
+func (f *feed) next() (data []byte, err error) {
+	if f.err != nil {
+		return nil, f.err
+	} else if len(f.data) > requestBytesMax {
+		return nil, tooLarge(f.data)
+	}
+	for delay := delayMin; f.ctx.Err() == nil; delay = backOff(f.ctx, delay) {
+		if err = nil; f.stream == nil {
+			err = f.begin()
+		} else if f.method.pulls {
+			_ = f.stream.SendMsg([]byte{}) // If that fails, receiving tells why.
+		}
+		if err == nil {
+			if data, err = receive(f.stream); err == nil || err == io.EOF {
+				return data, err
+			}
+		}
+		f.stop()
+		f.stream = nil
+		if f.link.ctx.Err() != nil {
+			return nil, errClosed
+		}
+		broken := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrSessionLost)
+		if f.ctx.Err() == nil && (!broken || f.arguments == nil) {
+			return nil, err
+		}
+	}
+	return nil, cancelled(f.ctx, RetrySafe)
+}
+
+func (f *feed) begin() (err error) {
+	s, refused := f.link.await(f.ctx)
+	if refused != nil {
+		return refused
+	}
+	ctx, cancel := context.WithCancel(s.ctx)
+	detach := context.AfterFunc(f.ctx, cancel)
+	f.stop = func() { detach(); cancel() }
+	f.stream, err = s.stream(ctx, f.method.path, func(w *writer) {
+		target := new(reader).read(f.arguments)
+		target.next()
+		w.data = slices.Clone(target.data)
+		putStr(w, firstField, s.id)
+		w.enclose(firstField, 0)
+		_, rest := sift(target.rest, func(n int) bool {
+			return f.after != "" && slices.ContainsFunc(f.method.options, func(p parameter) bool {
+				return p.number == n && slices.Contains([]string{"After", "WithInitial", "WithRevision"}, p.option)
+			})
+		})
+		if w.data = append(w.data, rest...); f.after != "" {
+			putOptions(w, f.method.path, f.method.options, []Option{After(f.after)})
+		}
+	})
+	if err == nil && !f.method.reads && f.method.position == 0 {
+		f.arguments = nil // A second tail could begin later than the first.
+	}
+	return err
+}
+
+func (s *Step[T]) list(ctx context.Context) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		f := s.feed(ctx)
+		data, err := f.next()
+		s.deliver(f, data, err, yield)
+	}
+}
+
+// watch returns when the watch has begun or failed. A second loop continues where the first was left.
+func (s *Step[T]) watch(ctx context.Context) iter.Seq2[T, error] {
+	f := s.feed(ctx)
+	data, err := f.next()
+	used := false
+	return func(yield func(T, error) bool) {
+		if used && f.after == "" {
+			err = invalid("this watch has ended without a position; make another")
+		} else if used {
+			data, err = f.next()
+		}
+		used = true
+		s.deliver(f, data, err, yield)
+	}
+}
+
+func (s *Step[T]) deliver(f *feed, data []byte, err error, yield func(T, error) bool) {
+	defer func() { f.stop(); f.stream = nil }()
+	item := Step[T]{get: s.get}
+	event, isWatch := any(&item.result).(interface{ at(Position) })
+	for ; err == nil; data, err = f.next() {
+		item.reset(nil)
+		item.decode(nil, data)
+		f.arguments, f.after = nil, ""
+		for p := item.outcome.read(data); isWatch && p.next(); {
+			if p.number == f.method.position {
+				f.arguments, f.after = f.data, Position(p.data)
+				event.at(f.after)
+			}
+		}
+		if (item.found || !isWatch) && !yield(item.Result()) {
+			return
+		}
+	}
+	if err != io.EOF {
+		yield(*new(T), err)
+	}
+}
+
+// Work takes one task after another, with the options of [WorkQueue.Take]. The body of the loop completes
+// or fails each; one that it leaves open is released. The loop ends with the first error, except that it
+// outlasts the loss of a session.
+func (h WorkQueue[V]) Work(ctx context.Context, options ...Option) iter.Seq2[*Task[V], error] {
+	return func(yield func(*Task[V], error) bool) {
+		for more := true; more; {
+			task, err := h.Take(ctx, options...)
+			if err == nil {
+				func() {
+					defer task.Release() // If that fails, the service releases it after a timeout.
+					more = yield(task, nil)
+				}()
+			} else if errors.Is(err, ErrSessionLost) || errors.Is(err, ErrOutcomeUnknown) {
+				pause(ctx, 100*time.Millisecond) // The queue hands out again what that session took.
+			} else {
+				yield(nil, err)
+				return
+			}
+		}
+	}
+}
+
+// Messages receives one message after another. The body of the loop calls [Membership.Acknowledge] for each.
+// The loop ends with the first error other than [ErrUnreadable].
+func (h *Membership[K, V]) Messages(ctx context.Context) iter.Seq2[Message[V], error] {
+	return func(yield func(Message[V], error) bool) {
+		for {
+			message, err := h.Receive(ctx)
+			if !yield(message, err) || err != nil && message.Number == 0 {
+				return
+			}
+		}
+	}
+}
