@@ -144,6 +144,26 @@ func (h *HeldLocks) Step() HeldLocksSteps {
 	return HeldLocksSteps{h.handle}
 }
 
+var methodHeldLocks_Release = method{path: "/quorate.v1.HeldLocksService/Release", ends: true}
+
+// Release is [HeldLocks.Release] as a step.
+func (h HeldLocksSteps) Release() *Step[bool] {
+	s := newStep(&h.handle, &methodHeldLocks_Release, nil, getBool)
+	return s
+}
+
+// Release is ReleaseContext that waits at most for the session's timeout.
+func (h *HeldLocks) Release() (bool, error) {
+	return h.briefly(h.ReleaseContext)
+}
+
+// ReleaseContext releases it and waits for the cluster. Returns false if it was already lost or released.
+//
+// If the call is cancelled, the release goes on in the background.
+func (h *HeldLocks) ReleaseContext(ctx context.Context) (bool, error) {
+	return h.Step().Release().run(ctx)
+}
+
 // Map: entries by key, shared by all clients.
 //
 // Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are nothing, bool,
