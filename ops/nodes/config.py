@@ -75,6 +75,7 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     peer: str | None = None
     admin: str | None = None
     health: str | None = None
+    grpc: str | None = None
     etcd: str | list[str] | None = None
     etcd_max_txn_ops: int | None = None
     etcd_progress_interval: str | float | None = None
@@ -154,6 +155,7 @@ class Settings:
     cache_mib: int = CACHE_MIB_DEFAULT
     """Memory for the caches of all groups and of the store together."""
     etcd_settings: EtcdSettings = field(default_factory=EtcdSettings)
+    grpc: Address | None = None
 
 
 def merge(flags: Options, file: Options | None) -> Options:
@@ -188,12 +190,13 @@ def settings(options: Options) -> Settings:
         raise Failure("--spare needs --join: only a node that joins a cluster can wait in it")
     admin = None if options.admin is None else parse_address(options.admin, "admin")
     health = None if options.health is None else parse_address(options.health, "health")
+    grpc = None if options.grpc is None else parse_address(options.grpc, "grpc")
     etcd = _etcd(options.etcd)
     advertise = None if options.advertise is None else parse_address(options.advertise, "advertise")
     tls = _tls(options)
     if tls is None and not options.allow_plaintext:
         plain = [("listen", listen), ("peer", peer), ("admin", admin), *(("etcd", one) for one, _ in etcd)]
-        for flag, address in plain:
+        for flag, address in (*plain, ("grpc", grpc)):
             if address is not None and not address.loopback:
                 raise Failure(
                     f"--{flag} {address} can be reached from other computers, and traffic is not encrypted; "
@@ -224,6 +227,7 @@ def settings(options: Options) -> Settings:
         None if options.audit is None else Path(options.audit).expanduser(), bool(options.tracing),
         bool(options.allow_token_only),
         _within(options.cache_mib, CACHE_MIB_DEFAULT, CACHE_MIB_MAX, "cache-mib"), etcd_settings(options),
+        grpc,
     )
 
 

@@ -81,6 +81,8 @@ class DevOptions:
     """The first node's port for clients of etcd; None: there is none."""
     etcd_flags: tuple[str, ...] = ()
     """More flags of ``quorate serve`` about clients of etcd."""
+    grpc: int | None = None
+    """The first node's port for the gRPC API; None: there is none."""
 
 
 def place(options: DevOptions, directory: Path, number: int, *, joined: bool = False) -> DevNode:
@@ -123,18 +125,19 @@ def _serve(node: DevNode, options: DevOptions) -> list[str]:
     return [
         "serve", "--name", node.name, "--data", str(node.directory), "--listen", f"{HOST}:{node.client_port}",
         "--peer", f"{HOST}:{node.peer_port}", *(_tls_flags(node) if options.tls else ()),
-        *(() if options.etcd is None else ("--etcd", f"{HOST}:{etcd_port(node, options.etcd)}")),
+        *(() if options.etcd is None else ("--etcd", f"{HOST}:{_nth_port(node, options.etcd)}")),
         *options.etcd_flags,
+        *(() if options.grpc is None else ("--grpc", f"{HOST}:{_nth_port(node, options.grpc)}")),
     ]
 
 
-def etcd_port(node: DevNode, first: int) -> int:
-    """The node's port for clients of etcd, if ``first`` is that of n1."""
+def _nth_port(node: DevNode, first: int) -> int:
+    """The node's port for etcd or the gRPC API, if ``first`` is that of n1."""
     return first + int(node.name[1:]) - 1
 
 
-def _etcd_ports(nodes: Iterable[DevNode], first: int) -> list[int]:
-    return [etcd_port(node, first) for node in nodes]
+def _ports_from(nodes: Iterable[DevNode], first: int) -> list[int]:
+    return [_nth_port(node, first) for node in nodes]
 
 
 def _tls_flags(node: DevNode) -> list[str]:
@@ -194,14 +197,19 @@ def check_ports(nodes: Sequence[DevNode], options: DevOptions) -> None:
     wanted = [("port", port) for node in nodes for port in (node.client_port, node.peer_port)]
     if options.etcd is not None:
         own = {options.port + DASHBOARD_PORT, *(port for _, port in wanted)}
-        twice = own.intersection(_etcd_ports(nodes, options.etcd))
+        twice = own.intersection(_ports_from(nodes, options.etcd))
         if twice:
-            other = ETCD_PORT if own.isdisjoint(_etcd_ports(nodes, ETCD_PORT)) else max(own) + 1
+            other = ETCD_PORT if own.isdisjoint(_ports_from(nodes, ETCD_PORT)) else max(own) + 1
             raise Failure(
                 f"--etcd {options.etcd}: the cluster needs port {min(twice)} for itself; choose another one, "
                 f"such as --etcd {other}", USAGE,
             )
-        wanted += [("etcd", port) for port in _etcd_ports(nodes, options.etcd)]
+        wanted += [("etcd", port) for port in _ports_from(nodes, options.etcd)]
+    if options.grpc is not None:
+        own = {options.port + DASHBOARD_PORT, *(port for _, port in wanted)}
+        if twice := own.intersection(_ports_from(nodes, options.grpc)):
+            raise Failure(f"--grpc {options.grpc}: the cluster needs port {min(twice)} for itself", USAGE)
+        wanted += [("grpc", port) for port in _ports_from(nodes, options.grpc)]
     for flag, port in wanted:
         with socket.socket() as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -261,11 +269,12 @@ class Cluster:
 
     def __init__(
         self, nodes: Sequence[DevNode], data: str, joining: list[str], tls: Tls | None = None, *,
-        leads_together: bool = False, etcd: int | None = None,
+        leads_together: bool = False, etcd: int | None = None, grpc: int | None = None,
     ) -> None:
         """``joining``: the arguments of ``quorate`` that add another node. ``tls``: a client's files.
         ``leads_together``: whether one of several nodes leads all groups. ``etcd``: n1's port for
-        clients of etcd."""
+        clients of etcd, and ``grpc`` for the gRPC API."""
+        self._grpc: Final = grpc
         self._etcd: Final = etcd
         self._tls: Final = tls
         self._leads_together: Final = leads_together
@@ -309,8 +318,11 @@ class Cluster:
             await _until_served(address, self._tls)
         _say(f"ready: {self._url(*addresses)}")
         if self._etcd is not None:
-            ports = _etcd_ports(self._nodes.values(), self._etcd)
+            ports = _ports_from(self._nodes.values(), self._etcd)
             _say(f"etcd: {','.join(f'{HOST}:{port}' for port in ports)}")
+        if self._grpc is not None:
+            url = self._url(*(f"{HOST}:{port}" for port in _ports_from(self._nodes.values(), self._grpc)))
+            _say(f"grpc: {url.replace('://', '+grpc://', 1)}")
         _say(f"data: {self._data}")
         _say("\nCtrl-C stops the cluster. Try this in another terminal (--help lists all commands):")
         _say(f"  {typed_program()} --url {shlex.quote(self._url(addresses[0]))} counter add visits")
@@ -335,8 +347,9 @@ async def run(options: DevOptions, *, pause_s: float = PAUSE_S) -> int:
     """Runs the cluster until interrupted, or until a node cannot start. Returns the exit code."""
     if options.port + PEER_PORTS + options.nodes > 65536 or options.port < 1:
         raise Failure(f"--port {options.port}: the nodes' ports must be from 1 to 65535", USAGE)
-    if options.etcd is not None and not 1 <= options.etcd <= 65536 - options.nodes:
-        raise Failure(f"--etcd {options.etcd}: the nodes' ports must be from 1 to 65535", USAGE)
+    for flag, first in (("etcd", options.etcd), ("grpc", options.grpc)):
+        if first is not None and not 1 <= first <= 65536 - options.nodes:
+            raise Failure(f"--{flag} {first}: the nodes' ports must be from 1 to 65535", USAGE)
     keep_exit_codes()
     with cluster_directory(options.data) as directory:
         nodes = layout(options, directory)
@@ -352,6 +365,7 @@ async def run(options: DevOptions, *, pause_s: float = PAUSE_S) -> int:
                 cluster = Cluster(
                     nodes, f"{directory} ({fate})", joining(options, directory, nodes), tls,
                     leads_together=options.leaders == "together" and len(nodes) > 1, etcd=options.etcd,
+                    grpc=options.grpc,
                 )
                 nursery.start_soon(cluster.follow, receiving)
                 async with sending:

@@ -100,6 +100,8 @@ class ReplicaConfig:
     log_level: logs.Level | None = None
     """Configures structlog for the whole process to log to standard error from this level on. None leaves
     structlog as it is; unless the program has configured it, only warnings and errors are logged."""
+    grpc: str | None = None
+    """Address for the gRPC API, which programs in other languages use. Default: none."""
 
 
 class Replica:
@@ -206,7 +208,7 @@ def _options(config: ReplicaConfig) -> Options:
         etcd=config.etcd if isinstance(config.etcd, str) else list(config.etcd),
         etcd_max_txn_ops=config.etcd_max_txn_ops, etcd_progress_interval=config.etcd_progress_interval,
         etcd_tls_min_version=config.etcd_tls_min_version, etcd_compact_after=config.etcd_compact_after,
-        etcd_compact_revisions=config.etcd_compact_revisions,
+        etcd_compact_revisions=config.etcd_compact_revisions, grpc=config.grpc,
         cluster=dict(cluster) if isinstance(cluster, Mapping) else cluster,
         join=config.join, spare=config.spare,
         label=None if config.labels is None else [f"{name}={value}" for name, value in config.labels.items()],

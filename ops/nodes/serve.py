@@ -34,7 +34,7 @@ def node_config(settings: Settings) -> NodeConfig:
     return NodeConfig(
         name=settings.name, data=settings.data, listen=settings.listen, peer=settings.peer,
         admin=settings.admin, health=settings.health, etcd=settings.etcd, advertise=settings.advertise,
-        cluster=settings.cluster, join=settings.join,
+        cluster=settings.cluster, join=settings.join, grpc=settings.grpc,
         spare=settings.spare, labels=settings.labels, machines=settings.machines, groups=settings.groups,
         replicas=settings.replicas, together=settings.leaders == "together", tls=settings.tls,
         allows_plaintext=settings.allows_plaintext, clients_per_address=settings.clients_per_address,

@@ -60,6 +60,8 @@ class Node:
         """For a client that begins with this node. It learns the others."""
         self.peer_address: Final = str(options["peer"])
         """Where other nodes reach it: ``host:port``."""
+        self.grpc_address: Final = str(options.get("grpc", ""))
+        """Where it serves the gRPC API: ``host:port``; empty without ``grpc=True``."""
         self.data: Final = directory / name
         """The directory of its data."""
         self.log: Final = directory / f"{name}.log"
@@ -194,7 +196,8 @@ class Node:
 class Cluster:
     """A cluster for tests, see :func:`cluster`."""
 
-    def __init__(self, nodes: int, options: Flags, directory: Path | None) -> None:
+    def __init__(self, nodes: int, options: Flags, directory: Path | None, grpc: bool = False) -> None:
+        self._grpc: Final = grpc
         self._count: Final = nodes
         self._options: Final = options
         self._given: Final = directory
@@ -210,6 +213,13 @@ class Cluster:
     def url(self) -> str:
         """The URL of the cluster, with the addresses of all nodes."""
         return f"quorate://{','.join(node.address for node in self.nodes)}"
+
+    @property
+    def grpc_url(self) -> str:
+        """The URL for clients in other languages that use no proxy."""
+        if not self._grpc:
+            raise RuntimeError("this cluster does not serve the gRPC API; make it with grpc=True")
+        return f"quorate+grpc://{','.join(node.grpc_address for node in self.nodes)}"
 
     def client(
         self, *, session_timeout: float = 10.0, namespace: str = "", name: str | None = None
@@ -301,7 +311,8 @@ class Cluster:
             members = ",".join(f"{name}={peer}" for name, peer in zip(names, peers, strict=True))
             self.nodes = tuple(
                 Node(name, {**self._options, "name": name, "data": str(directory / name), "listen": client,
-                            "peer": peer, "cluster": members}, directory)
+                            "peer": peer, "cluster": members,
+                            **({"grpc": _reserve(resources)} if self._grpc else {})}, directory)
                 for name, client, peer in zip(names, clients, peers, strict=True)
             )
             for node in self.nodes:
@@ -345,6 +356,7 @@ def cluster(
     nodes: int = 3, *, groups: int = 4, replicas: int | None = None,
     leaders: Literal["spread", "together"] = "spread", directory: str | os.PathLike[str] | None = None,
     log_level: Literal["debug", "info", "warning", "error"] = "info", machines: Sequence[str] = (),
+    grpc: bool = False,
 ) -> Cluster:
     """A real cluster for the length of a ``with`` or ``async with`` block, each node in its own process::
 
@@ -358,6 +370,7 @@ def cluster(
     - ``nodes``: 1 to 9.
     - ``groups``, ``replicas``, ``leaders``, ``log_level``: as for ``quorate serve``.
     - ``machines``: modules with your own state machines. The nodes find them where the test finds them.
+    - ``grpc``: whether the nodes serve the gRPC API, too, at ``grpc_url``.
     - ``directory``: where data and logs are kept. By default a temporary directory that is deleted at the
       end.
 
@@ -371,4 +384,4 @@ def cluster(
     }
     if replicas is not None:
         options["replicas"] = replicas
-    return Cluster(nodes, options, None if directory is None else Path(directory))
+    return Cluster(nodes, options, None if directory is None else Path(directory), grpc)

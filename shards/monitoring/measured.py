@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, NamedTuple, Protocol
 
@@ -53,6 +54,17 @@ class EtcdClients(Protocol):
     @property
     def watches(self) -> int:
         """Open watches."""
+
+
+class GrpcCounts(NamedTuple):
+    """Those of the port for the gRPC API."""
+
+    connections: int
+    connections_max: int
+    refused: int
+    failed: int
+    strangers: int
+    sessions: int
 
 
 class AuditLog(Protocol):
@@ -109,6 +121,8 @@ class MeasuredNode(NamedTuple):
     certificates: CertificateNews
     etcd: dict[str, EtcdClients]
     """The ports for clients of etcd, by address. They are added as soon as they exist."""
+    grpc: Callable[[], GrpcCounts] | None
+    """None: the node has no port for the gRPC API."""
 
     def stored_bytes(self) -> int:
         """The size of all files in the node's directory."""

@@ -20,7 +20,7 @@ from quorate.raftgroup.types import Role
 from quorate.shards.admin.status import ROLES
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.monitoring.build import release
-from quorate.shards.monitoring.measured import EtcdClients, MeasuredNode
+from quorate.shards.monitoring.measured import EtcdClients, GrpcCounts, MeasuredNode
 from quorate.shards.system.quotas import quotas, reached
 from quorate.shards.system.state import Setting
 from quorate.shards.telemetry.counts import BOUNDS_US, CODES, CallCounts, Durations
@@ -205,6 +205,16 @@ def _quota_used(now: Measurement) -> list[Sample]:
             if kind in limits:
                 highest[kind] = max(highest.get(kind, 0.0), used / limits[kind])
     return [((kind,), part) for kind, part in highest.items()]
+
+
+def _of_grpc(read: Callable[[GrpcCounts], int]) -> Callable[[Measurement], list[Sample]]:
+    """Reads a number of the port for the gRPC API, if there is one."""
+
+    def samples(now: Measurement) -> list[Sample]:
+        counts = now.node.grpc
+        return [] if counts is None else _one(read(counts()))
+
+    return samples
 
 
 def _of_etcd(read: Callable[[EtcdClients], int]) -> Callable[[Measurement], list[Sample]]:
@@ -427,6 +437,36 @@ FAMILIES: Final = (
         "etcd_watches", "gauge", ("address",),
         "Watches of clients of etcd.",
         _of_etcd(lambda clients: clients.watches),
+    ),
+    Family(
+        "grpc_connections", "gauge", (),
+        "Open connections to the port for the gRPC API.",
+        _of_grpc(lambda counts: counts.connections),
+    ),
+    Family(
+        "grpc_connections_max", "gauge", (),
+        "How many connections the port for the gRPC API accepts.",
+        _of_grpc(lambda counts: counts.connections_max),
+    ),
+    Family(
+        "grpc_connections_refused_total", "counter", (),
+        "Connections to the gRPC API that were refused because there were too many.",
+        _of_grpc(lambda counts: counts.refused),
+    ),
+    Family(
+        "grpc_connections_failed_total", "counter", (),
+        "Connections to the gRPC API whose TLS handshake or certificate was refused.",
+        _of_grpc(lambda counts: counts.failed),
+    ),
+    Family(
+        "grpc_calls_unauthenticated_total", "counter", (),
+        "Calls of the gRPC API without a valid token or user.",
+        _of_grpc(lambda counts: counts.strangers),
+    ),
+    Family(
+        "grpc_sessions", "gauge", (),
+        "Sessions of the gRPC API that live in this node.",
+        _of_grpc(lambda counts: counts.sessions),
     ),
     Family(
         "audit_lines_total", "counter", (),

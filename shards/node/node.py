@@ -84,6 +84,7 @@ if TYPE_CHECKING:
     from quorate.router.client.driver import Soon
     from quorate.shards.etcd.gateway import Gateway
     from quorate.shards.monitoring.http_port import HttpPort
+    from quorate.shards.serving.port import Port
 
 DESCRIPTORS_KEPT: Final = 1024
 """File descriptors that are kept for the store, the peers and the listeners."""
@@ -192,8 +193,8 @@ async def _run(
         )
     if config.peer is None and engine.cluster is not None and len(engine.cluster.members) > 1:
         raise StartError(f"--peer is missing: {config.data} belongs to a cluster of several nodes")
-    # Clients of etcd are served by tasks, too, which must not wait while the driver does.
-    is_alone = config.owns_process and not config.etcd
+    # Clients of gRPC are served by tasks, too, which must not wait while the driver does.
+    is_alone = config.owns_process and not config.etcd and config.grpc is None
     direct = DirectWait(poller) if is_alone and isinstance(poller, SystemPoller) else None
     waker = Waker(poller, direct)
     peers = Peers(
@@ -226,9 +227,18 @@ async def _run(
     driver = Driver(
         engine, engine.leaderships, waker, mux, clients, peers.names, partial(_serves, config, running), spans
     )
+    grpc = None
+    if config.grpc is not None:
+        from quorate.shards.node.grpc_port import GrpcPort  # which other nodes need not load
+
+        grpc = GrpcPort(
+            engine, running.address, running.ready, clients.connect, authenticator, poller, credentials,
+            NoAudit() if audit is None else audit, limits,
+        )
     certificates = CertificateNews([], {})
     measured = MeasuredNode(
-        config.name, config.data, engine, clients, mux, running.cluster, audit, certificates, {}
+        config.name, config.data, engine, clients, mux, running.cluster, audit, certificates, {},
+        None if grpc is None else grpc.counts,
     )
     itself.begin(measured)
     ports = _http_ports(config, measured, credentials, clients, authenticator)
@@ -250,12 +260,12 @@ async def _run(
         try:
             async with trio.open_nursery() as outer:
                 with trio.CancelScope(shield=True) as scope:
-                    outer.start_soon(_leave, driver, gateways, scope)
+                    outer.start_soon(_leave, driver, [one.port for one in (*gateways, grpc) if one], scope)
                     async with trio.open_nursery() as nursery:
                         await nursery.start(clients.run, client_listeners)
                         if config.peer is not None:
                             nursery.start_soon(mux.run, peer_listeners)
-                        for port, listeners in zip((*ports, *gateways), other_listeners, strict=True):
+                        for port, listeners in zip((*ports, *gateways, grpc), other_listeners, strict=True):
                             if port is not None:
                                 nursery.start_soon(port.run, listeners)
                         nursery.start_soon(driver.run, syncer)
@@ -477,16 +487,16 @@ async def _admission(
     return admitted
 
 
-async def _leave(driver: Driver, gateways: Sequence[Gateway], scope: trio.CancelScope) -> None:
+async def _leave(driver: Driver, ports: Sequence[Port], scope: trio.CancelScope) -> None:
     """Hands the node's leaderships over before it stops, so that its groups need no election, and sends
-    clients of etcd to other nodes."""
+    clients of gRPC to other nodes."""
     try:
         await trio.sleep_forever()
     finally:
         with trio.CancelScope(shield=True):
             async with trio.open_nursery() as nursery:
-                for gateway in gateways:
-                    nursery.start_soon(gateway.port.leave)
+                for port in ports:
+                    nursery.start_soon(port.leave)
                 await driver.hand_over()
         scope.cancel()
 
@@ -547,7 +557,7 @@ def _warn_of_ignored_options(config: NodeConfig, engine: Engine) -> None:
 async def _listening(
     config: NodeConfig, network: Network
 ) -> AsyncIterator[tuple[_Listeners, ...]]:
-    """Listeners for clients, peers, operators, health checks and clients of etcd, closed at the end of the
+    """Listeners for clients, peers, operators, health checks, etcd and the gRPC API, closed at the end of the
     block."""
     opened: list[_Listeners] = []
     close_copies = partial(_close_copies, opened)
@@ -559,6 +569,7 @@ async def _listening(
         opened.append(await _listen(network, config.health, "--health"))
         for address, _ in config.etcd:
             opened.append(await _listen(network, address, "--etcd"))
+        opened.append(await _listen(network, config.grpc, "--grpc"))
         yield tuple(opened)
     finally:
         keep_in_children(close_copies)
@@ -590,7 +601,7 @@ async def _listen(network: Network, address: Address | None, flag: str) -> _List
 
 def _client_limits(config: NodeConfig) -> ClientLimits:
     """Those of each port for clients. They share what the process can open."""
-    most = config.clients_max or _clients_max() // (1 + len(config.etcd))
+    most = config.clients_max or _clients_max() // (1 + len(config.etcd) + (config.grpc is not None))
     usual = most - most // 10
     return ClientLimits(most, config.clients_per_address or usual, config.clients_per_user or usual)
 

@@ -50,6 +50,7 @@ from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.process.connection_limits import ConnectionLimit, counted_host
 from quorate.shards.process.faults import Contained
 from quorate.shards.process.logs import log
+from quorate.shards.process.on_behalf import ON_BEHALF, narrowed
 from quorate.shards.process.refused_clients import RefusedClients
 
 HANDSHAKE_S: Final = 5.0
@@ -474,7 +475,7 @@ class ClientServer:
 
     def _must_check(self, authenticator: Authenticator, client: _Client, token: str) -> bool:
         """Whether a greeting needs more than a look: a new token, or the node's first news of the cluster."""
-        if token and authenticator.recall(token) is None:
+        if token and not token.startswith(ON_BEHALF) and authenticator.recall(token) is None:
             return True
         # Without users there is nothing to miss: an operator can look at a node that has no leader.
         has_users = bool(authenticator.access().users)
@@ -538,7 +539,9 @@ class ClientServer:
     def _identified(self, authenticator: Authenticator, caller: Caller, text: str) -> Caller:
         """The caller with the user of the token. Raises :class:`_Denied` if there is no such user, and access
         control is on or the client has no certificate either."""
-        if caller.token:  # The port for etcd has checked it, and the engine looks whether it is still valid.
+        if text.startswith(ON_BEHALF):
+            caller, text = narrowed(caller, text), ""
+        if caller.token:  # A port for gRPC has checked it, and the engine looks whether it is still valid.
             return caller
         access, token = authenticator.access(), authenticator.recall(text) if text else None
         if token is not None:

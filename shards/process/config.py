@@ -131,6 +131,8 @@ class NodeConfig:
     owns_process: bool = True
     """Whether the process runs nothing but this node. Then the node sets garbage collection, thread switching
     and the limit on open files for the whole process."""
+    grpc: Address | None = None
+    """Address for the gRPC API, which programs in other languages use. Default: none."""
 
 
 def credentials_of(config: NodeConfig) -> Credentials | None:
@@ -140,7 +142,7 @@ def credentials_of(config: NodeConfig) -> Credentials | None:
     try:
         return Credentials(
             config.tls, allows_plaintext=config.allows_plaintext, accepts_tokens=config.accepts_tokens,
-            protocols=("h2", "http/1.1") if config.etcd else (), check=NodeCertificateCheck(),
+            protocols=("h2", "http/1.1") if config.etcd or config.grpc else (), check=NodeCertificateCheck(),
             etcd_accepts_tls_1_2=config.etcd_settings.tls_min_version == "1.2",
         )
     except CertificateError as error:

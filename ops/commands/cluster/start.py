@@ -32,7 +32,7 @@ Version = Annotated[str, Parameter(metavar="1.2|1.3")]
 async def serve(
     *, name: str | None = None, data: Annotated[str | None, Parameter(metavar="DIR")] = None,
     listen: HostPort | None = None, peer: HostPort | None = None, admin: HostPort | None = None,
-    health: HostPort | None = None,
+    health: HostPort | None = None, grpc: HostPort | None = None,
     etcd: Annotated[
         Sequence[str] | None, Parameter(metavar="HOST:PORT[/NAMESPACE]", read=str, repeats=True)
     ] = None,
@@ -78,6 +78,8 @@ async def serve(
     health
         Address of an HTTP port with the health checks only, for programs without a certificate, such as
         Kubernetes. It is never encrypted. Default: none.
+    grpc
+        Address for the gRPC API, which programs in other languages use without a proxy. Default: none.
     etcd
         Address for clients of etcd, which see the key space of the namespace. May be repeated. Default: none.
     etcd_max_txn_ops
@@ -151,7 +153,7 @@ async def serve(
     """
     flags = Options(
         name=name, data=data, listen=listen, peer=peer, admin=admin, health=health, advertise=advertise,
-        etcd=None if etcd is None else list(etcd),
+        etcd=None if etcd is None else list(etcd), grpc=grpc,
         etcd_max_txn_ops=etcd_max_txn_ops, etcd_progress_interval=etcd_progress_interval,
         etcd_tls_min_version=etcd_tls_min_version, etcd_compact_after=etcd_compact_after,
         etcd_compact_revisions=etcd_compact_revisions,
@@ -181,7 +183,8 @@ async def dev(
     *, nodes: Whole = 3, port: Whole = PORT, data: Directory | None = None, groups: Whole = GROUPS_DEFAULT,
     replicas: Whole | None = None, leaders: Leaders = "together", no_restart: Flag = False,
     machine: Annotated[Sequence[str] | None, Parameter(metavar="MODULE", read=str, repeats=True)] = None,
-    tls: Flag = False, tracing: Flag = False, etcd: Annotated[Whole | None, Parameter(metavar="PORT")] = None,
+    tls: Flag = False, tracing: Flag = False, grpc: Annotated[Whole | None, Parameter(metavar="PORT")] = None,
+    etcd: Annotated[Whole | None, Parameter(metavar="PORT")] = None,
     etcd_max_txn_ops: Whole | None = None, etcd_progress_interval: Duration | None = None,
     etcd_tls_min_version: Version | None = None, etcd_compact_after: Duration | None = None,
     etcd_compact_revisions: Whole | None = None,
@@ -215,6 +218,8 @@ async def dev(
     tracing
         Export OpenTelemetry spans of the calls that clients trace. The variables OTEL_… in the environment
         say where.
+    grpc
+        Serve the gRPC API, too: at this port of the first node, and the next ports of the others.
     etcd
         Serve clients of etcd, too: at this port of the first node, and the next ports of the others.
     etcd_max_txn_ops
@@ -251,6 +256,6 @@ async def dev(
     return await run(
         DevOptions(
             nodes, port, data, groups, replicas, leaders, not no_restart, log_level, modules, tls, tracing,
-            etcd, as_flags(for_etcd),
+            etcd, as_flags(for_etcd), grpc,
         )
     )
