@@ -100,7 +100,9 @@ def files(schema: Schema) -> dict[Path, str]:
     for folder, name, text in _Writer(schema).classes():
         initial = name.removeprefix("Distributed")[0].lower()
         shelf = next((f"-{one}" for one in SHELVES.get(folder, ()) if initial <= one[-1]), "")
-        imports = "".join(f"import {one};\n" for one in IMPORTS if re.search(rf"\b{one.split('.')[-1]}\b", text))
+        imports = "".join(
+            f"import {one};\n" for one in IMPORTS if re.search(rf"\b{one.split('.')[-1]}\b", text)
+        )
         found[ROOT / (folder + shelf) / "quorate" / f"{name}.java"] = _join((HEAD, imports, text), "\n")
     return found
 
@@ -194,7 +196,9 @@ class _Writer:
         }[field.label]
 
     def codec(self, name: str) -> str:
-        return SCALARS[name][1] if name in SCALARS else f"Wire.of{name}({_join(self.variables(name).lower())})"
+        return (
+            SCALARS[name][1] if name in SCALARS else f"Wire.of{name}({_join(self.variables(name).lower())})"
+        )
 
     def read(self, field: Field) -> str:
         return f"in.{field.label}({field.number}, {self.codec(field.type)})"
@@ -207,7 +211,11 @@ class _Writer:
         def marked(part: str) -> str:
             part = html.escape(part, quote=False).replace("*/", "*&#47;").replace("@", "&#64;")
             part = re.sub(r"`+([^`]+)`+", code, part).replace("\\", "&#92;").replace("Fails with", "Throws")
-            return re.sub(r"(?<=[\w,][ >])[A-Z]\w+", lambda it: _exception(it[0]) if it[0] in self.errors else it[0], part)
+            return re.sub(
+                r"(?<=[\w,][ >])[A-Z]\w+",
+                lambda it: _exception(it[0]) if it[0] in self.errors else it[0],
+                part,
+            )
 
         body = _join((marked(part.strip()) for part in text.split("\n\n")), "\n\n<p>")
         lines = commented(_join((body, *(f"@{marked(tag)}" for tag in tags)), "\n\n"), " * ", 102)
@@ -221,7 +229,10 @@ class _Writer:
             kind = "Object" if self.variables(one.type) else self.type(one.type)
             self.options.setdefault(_name(one.name), set()).add(UNBOXED.get(kind, kind))
         names = _join((*(f"`{one.name}` ({self.type(one.type)})" for one in optional), *more)) or "none"
-        tags = [*(f"param {_name(one.name)} {one.doc}" for one in required if one.doc), f"param options {names}"]
+        tags = [
+            *(f"param {_name(one.name)} {one.doc}" for one in required if one.doc),
+            f"param options {names}",
+        ]
         parameters = [f"{self.field_type(one, is_argument=True)} {_name(one.name)}" for one in required]
         return self.doc(doc, tags), parameters
 
@@ -242,7 +253,9 @@ class _Writer:
         head = f"public {'final ' * (service.name != 'Client')}class {self.type(service.name)}"
         state = [f"private final {one};" for one in _codecs(variables)]
         setup = [f"this.{one} = {one};" for one in variables.lower()]
-        members = [text for one in self.services.values() if one.parent == service.name for text in self.openers(one)]
+        members = [
+            text for one in self.services.values() if one.parent == service.name for text in self.openers(one)
+        ]
         if service.target == "HeldTarget":
             held, until, *own = self.messages[service.name].fields
             head, first = f"{head} extends Held", "Fields in"
@@ -258,7 +271,11 @@ class _Writer:
             first = "Request.Target target"
             state.append(f"final {first};")
             setup.append("this.target = target;")
-        forms = [self.forms(service, one) for one in service.methods if one.request != "ClientServiceTransactRequest"]
+        forms = [
+            self.forms(service, one)
+            for one in service.methods
+            if one.request != "ClientServiceTransactRequest"
+        ]
         members += [*(one[0] for one in forms), BY_HAND.get(service.name, "")]
         for at, view, getter, doc in (
             (1, "Async", "async", "The same calls, with futures for their results."),
@@ -281,7 +298,10 @@ class _Writer:
         new = "".join(one for one in variables if one not in self.variables(service.parent))
         chain = "".join(f"\n    {self.argument(one, is_inherited=one.name in inherited)}" for one in fields)
         for token, getter in (("Class", ""), ("TypeReference", ".getType()"))[: 1 + ("V" in new)]:
-            tokens = {"K": ("Class<K> keyType", "keyType"), "V": (f"{token}<V> valueType", f"valueType{getter}")}
+            tokens = {
+                "K": ("Class<K> keyType", "keyType"),
+                "V": (f"{token}<V> valueType", f"valueType{getter}"),
+            }
             listed = _join((*parameters, *(tokens[one][0] for one in new), "Option... options"))
             yield doc + _block(
                 _join(("public", _angled(new), self.type(service.name), f"{name}({listed})"), " "),
@@ -293,7 +313,9 @@ class _Writer:
     def request(self, service: Service, method: Method, result: str) -> str:
         fields = self.messages[method.request].fields[1:]
         is_read = any(one.name == "read" for one in fields)
-        mode = {"taking": "TAKE", "pulling": "PULL", "plain": "READ" if is_read else "WRITE"}.get(method.kind, "READ")
+        mode = {"taking": "TAKE", "pulling": "PULL", "plain": "READ" if is_read else "WRITE"}.get(
+            method.kind, "READ"
+        )
         chain = [f'new Request(target, "{service.path(method)}", Request.Mode.{mode}, options)']
         chain += [self.argument(one, method.splits) for one in fields]
         if service.target == "HeldTarget":
@@ -372,10 +394,16 @@ class _Writer:
                 )
         elif any(one.label == "optional" for one in fields):
             doc, parameters = self.signature(fields, "Makes one. The options give its other components.")
-            values = _join((
-                f'given.take("{_name(one.name)}", {"null" if self.variables(one.type) else self.codec(one.type)})'
-                if one.label == "optional" else _name(one.name) for one in fields
-            ), ",\n    ")
+            values = _join(
+                (
+                    f'given.take("{_name(one.name)}", '
+                    f'{"null" if self.variables(one.type) else self.codec(one.type)})'
+                    if one.label == "optional"
+                    else _name(one.name)
+                    for one in fields
+                ),
+                ",\n    ",
+            )
             yield doc + _block(
                 f"{static} of({_join((*parameters, 'Option... options'))})",
                 f'var given = new Options("{message.name}", options);\n'
@@ -383,7 +411,11 @@ class _Writer:
             )
 
     def message_codec(self, message: Message) -> str:
-        own, variables, is_pair = self.type(message.name), self.variables(message.name), message.role == "pair"
+        own, variables, is_pair = (
+            self.type(message.name),
+            self.variables(message.name),
+            message.role == "pair",
+        )
         write, read = "null", f"new {own}({_join(('in', *variables.lower()))})"
         if message.role != "held":
             write = "(out, it) -> out"
@@ -399,16 +431,23 @@ class _Writer:
 
     def wire(self) -> str:
         target, steps = self.messages["ClientServiceTransactRequest"].fields[:2]
-        numbers = {"TARGET": target, "STEPS": steps, "RESULT": self.messages["ClientServiceTransactResponse"].fields[0]}
+        numbers = {
+            "TARGET": target,
+            "STEPS": steps,
+            "RESULT": self.messages["ClientServiceTransactResponse"].fields[0],
+        }
         for name, message in self.messages.items():
             if message.role == "session" or name == "HeldTarget":
                 prefix = re.sub(r"\B(?=[A-Z])", "_", name.removeprefix("SessionService"))
                 numbers |= {f"{prefix}_{one.name}".upper(): one for one in message.fields}
-        cases = "".join(f'    case "{one}" -> new {_exception(one)}(message, retry);\n' for one in self.errors)
+        cases = "".join(
+            f'    case "{one}" -> new {_exception(one)}(message, retry);\n' for one in self.errors
+        )
         cases += "    default -> new QuorateException(kind, message, retry);\n"
         roles = ("record", "union", "event", "pair", "held")
         return self.doc("The numbers of the session's fields, and the codecs of other messages.") + _block(
-            "final class Wire", "".join(f"static final int {key} = {one.number};\n" for key, one in numbers.items()),
+            "final class Wire",
+            "".join(f"static final int {key} = {one.number};\n" for key, one in numbers.items()),
             _block(
                 "static QuorateException error(String kind, String message, Retry retry)",
                 f"return switch (kind) {{\n{cases}}};",

@@ -43,7 +43,9 @@ final class Call {
         request.ended.forEach(isTransaction ? Held::suspend : Held::end);
         request.limited.forEach(Held::limit);
         link.loop.execute(() -> link.submit(this));
-        if (request.timeout != null) link.unless(outcome, request.timeout, () -> giveUp(QuorateException.timedOut()));
+        if (request.timeout != null) {
+            link.unless(outcome, request.timeout, () -> giveUp(QuorateException.timedOut()));
+        }
         return this;
     }
 
@@ -61,7 +63,8 @@ final class Call {
                 session.giveUp(id);
             }
             if (request.mode == Request.Mode.TAKE) {
-                link.unless(outcome, link.timeout, () -> outcome.complete(unknown("it was not withdrawn in time")));
+                link.unless(outcome, link.timeout,
+                    () -> outcome.complete(unknown("it was not withdrawn in time")));
             } else {
                 if (request.mode != Request.Mode.READ) reason.retry = Retry.AMBIGUOUS;
                 outcome.complete(reason);

@@ -35,12 +35,14 @@ final class Child {
         if (address != null && process.isAlive()) return address;
         address = null;
         var started = start();
-        var complaint = CompletableFuture.supplyAsync(() -> started.errorReader().lines().reduce("", (kept, line) -> {
+        var complaint =
+            CompletableFuture.supplyAsync(() -> started.errorReader().lines().reduce("", (kept, line) -> {
             System.err.println(line);
             return kept.substring(Math.max(0, kept.length() - KEPT_CHARS)) + " " + line;
         }), Link.CALLBACKS);
         var ready = CompletableFuture.supplyAsync(
-            () -> started.inputReader().lines().filter(line -> line.startsWith(READY)).findFirst(), Link.CALLBACKS
+            () -> started.inputReader().lines().filter(line -> line.startsWith(READY))
+                .findFirst(), Link.CALLBACKS
         ).completeOnTimeout(Optional.empty(), START_SECONDS, TimeUnit.SECONDS).join();
         if (ready.isPresent()) return address = ready.get().substring(READY.length()).strip();
         String why = complaint.completeOnTimeout(" it does not answer", END_SECONDS, TimeUnit.SECONDS).join();

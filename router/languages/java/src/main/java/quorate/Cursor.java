@@ -19,9 +19,9 @@ import java.util.stream.Stream;
 import java.util.stream.StreamSupport;
 
 /**
- * The items of a listing, which are fetched as they are read. Iterate once, on one thread, and close it if you
- * stop early. {@link Option#timeout} limits each wait. After a timeout, an interrupt or an item that does not
- * fit its type, reading can go on.
+ * The items of a listing, which are fetched as they are read. Iterate once, on one thread, and close it if
+ * you stop early. {@link Option#timeout} limits each wait. After a timeout, an interrupt or an item that does
+ * not fit its type, reading can go on.
  */
 public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     /** A response, or else the end of a gRPC call with its error, if any. */
@@ -93,7 +93,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
             else passed(arrival.response);
         } else if (error == null) {
             close();
-        } else if ((error instanceof UnavailableException || error instanceof SessionLostException) && resumes()) {
+        } else if ((error instanceof UnavailableException || error instanceof SessionLostException)
+            && resumes()) {
             cancel.clean();
             call = null;
         } else {
@@ -101,7 +102,9 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
         }
     }
 
-    static long deadline(Duration time) { return Link.now() + Link.micros(time == null ? Quorate.FOREVER : time); }
+    static long deadline(Duration time) {
+        return Link.now() + Link.micros(time == null ? Quorate.FOREVER : time);
+    }
 
     private boolean fetch(Duration time) {
         for (long deadline = deadline(time); next == null && !isClosed; ) receive(deadline);

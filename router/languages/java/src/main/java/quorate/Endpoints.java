@@ -50,7 +50,8 @@ final class Endpoints {
             addresses.addAll(List.of(parts.group(3).split(",", -1)));
             Collections.shuffle(addresses);
             if (parts.group(5) != null) List.of(parts.group(5).split("&")).forEach(this::option);
-            secret = files.containsKey("token_file") ? settings.token : setting(settings.token, "QUORATE_TOKEN");
+            secret = files.containsKey("token_file")
+                ? settings.token : setting(settings.token, "QUORATE_TOKEN");
             secretFile = setting(files.get("token_file"), "QUORATE_TOKEN_FILE");
         } else {
             if (proxy != null) addresses.add(proxy);
@@ -59,13 +60,16 @@ final class Endpoints {
             secretFile = setting(null, "QUORATE_PROXY_SECRET_FILE");
         }
         for (String address : addresses) {
-            if (!address.matches("unix:.+|\\S+:\\d+")) throw QuorateException.invalid(address + " is not HOST:PORT");
+            if (!address.matches("unix:.+|\\S+:\\d+")) {
+                throw QuorateException.invalid(address + " is not HOST:PORT");
+            }
         }
     }
 
     private void option(String text) {
         if (!text.matches(hasTls ? "(ca|cert|key|token_file)=.+" : "token_file=.+")) {
-            throw QuorateException.invalid("a URL's options are token_file, and with quorates ca, cert and key");
+            throw QuorateException.invalid(
+                "a URL's options are token_file, and with quorates ca, cert and key");
         }
         files.put(text.split("=")[0], decoded(text.split("=", 2)[1]));
     }
@@ -90,11 +94,13 @@ final class Endpoints {
         Collections.rotate(addresses, 1);
         try {
             String address = child == null ? addresses.get(0) : child.address();
-            String shown = secret != null || secretFile == null ? secret : Files.readString(Path.of(secretFile)).strip();
+            String shown = secret != null || secretFile == null
+                ? secret : Files.readString(Path.of(secretFile)).strip();
             boolean isUnix = address.startsWith("unix:");
             if (shown != null && !hasTls && !isUnix) checkPrivate(address);
             var builder = isUnix
-                ? Grpc.newChannelBuilder("unix://" + Path.of(address.substring(5)).toUri().getRawPath(), credentials())
+                ? Grpc.newChannelBuilder("unix://" + Path.of(address.substring(5)).toUri()
+                    .getRawPath(), credentials())
                     .overrideAuthority("localhost")
                 : Grpc.newChannelBuilder(address, credentials());
             builder.proxyDetector(any -> null).disableRetry().maxInboundMessageSize(Integer.MAX_VALUE);
@@ -109,12 +115,14 @@ final class Endpoints {
         var found = InetAddress.getAllByName(address.substring(0, address.lastIndexOf(':')));
         if (Stream.of(found).allMatch(InetAddress::isLoopbackAddress)) return;
         throw QuorateException.invalid(address + " is not on loopback, so others could read the "
-            + (isDirect ? "token: use quorates+grpc://, or set QUORATE_PLAINTEXT_TOKEN=1" : "proxy's secret"));
+            + (isDirect
+                ? "token: use quorates+grpc://, or set QUORATE_PLAINTEXT_TOKEN=1" : "proxy's secret"));
     }
 
     private ChannelCredentials credentials() throws IOException {
         if (!hasTls) return InsecureChannelCredentials.create();
-        String ca = setting(files.get("ca"), "QUORATE_TLS_CA"), key = setting(files.get("key"), "QUORATE_TLS_KEY");
+        String ca = setting(files.get("ca"), "QUORATE_TLS_CA"), key = setting(files.get("key"),
+            "QUORATE_TLS_KEY");
         String cert = setting(files.get("cert"), "QUORATE_TLS_CERT");
         if (ca == null || (cert == null) != (key == null)) {
             throw QuorateException.invalid("TLS needs the file ca, and both or none of cert and key");

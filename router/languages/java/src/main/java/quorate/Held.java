@@ -22,6 +22,7 @@ public abstract class Held implements AutoCloseable {
     private int suspensions, limits;
     /** Promises for pings up to {@code limitedAt} may not know of the limit {@code cap}. */
     private long until, cap = Long.MAX_VALUE, limitedAt;
+    private long resumedAt;
     private Future<?> timer;
 
     Held(Session session, long number, long until) {
@@ -64,7 +65,9 @@ public abstract class Held implements AutoCloseable {
         }
     }
 
-    /** Runs the listener once, on another thread, when it is lost or if it already is. A release is no loss. */
+    /**
+     * Runs the listener once, on another thread, when it is lost or if it already is. A release is no loss.
+     */
     public final void onLost(Runnable listener) {
         Objects.requireNonNull(listener);
         synchronized (lock) {
@@ -105,6 +108,8 @@ public abstract class Held implements AutoCloseable {
     void promised(long pingedAt, long time) {
         synchronized (lock) {
             if (isLost() || isEnded || Link.now() >= until) return;
+            // During a transaction the service promises nothing, but its earlier promise stands.
+            if (time == 0 && (suspensions > 0 || pingedAt <= resumedAt)) return;
             if (limits == 0 && pingedAt > limitedAt) cap = Long.MAX_VALUE;
             lastsUntil(Math.min(time, cap));
         }
@@ -131,6 +136,7 @@ public abstract class Held implements AutoCloseable {
             if (error == null) end();
             else if (error.retry == Retry.AMBIGUOUS) until = 0;
             suspensions--;
+            resumedAt = Link.now();
             isLost();
         }
     }

@@ -94,7 +94,8 @@ final class Link {
         } catch (TimeoutException error) {
             throw QuorateException.timedOut();
         } catch (ExecutionException error) {
-            throw error.getCause() instanceof QuorateException own ? own.copy() : new IllegalStateException(error);
+            throw error.getCause() instanceof QuorateException own
+                ? own.copy() : new IllegalStateException(error);
         }
     }
 
@@ -110,7 +111,8 @@ final class Link {
             if (state == Quorate.State.CLOSED) connection.channel().shutdownNow();
             else session = new Session(this, connection);
         }, loop).exceptionallyAsync(error -> {
-            failed(error.getCause() instanceof QuorateException own ? own : QuorateException.invalid(error.getMessage()));
+            failed(error.getCause() instanceof QuorateException own
+                ? own : QuorateException.invalid(error.getMessage()));
             return null;
         }, loop);
     }
@@ -125,10 +127,12 @@ final class Link {
 
     void failed(QuorateException why) {
         if (state == Quorate.State.CLOSED) return;
-        boolean isRefused = why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
+        boolean isRefused =
+            why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
         session = null;
         if (ready.isDone()) {
-            CALLBACKS.execute(() -> LOG.log(System.Logger.Level.WARNING, "session lost: " + why.getMessage()));
+            CALLBACKS.execute(() -> LOG.log(System.Logger.Level.WARNING,
+                "session lost: " + why.getMessage()));
             ready = new CompletableFuture<>();
             enter(Quorate.State.LOST);
             drain(onGrants, Call::orphaned);

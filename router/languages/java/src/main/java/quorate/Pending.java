@@ -7,7 +7,9 @@ import java.util.concurrent.TimeoutException;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
-/** The future of a call, or a later stage of one that takes. Whoever ends it early withdraws the call first. */
+/**
+ * The future of a call, or a later stage of one that takes. Whoever ends it early withdraws the call first.
+ */
 final class Pending<T> extends CompletableFuture<T> {
     private final Call call;
     private final Pending<?> first;
@@ -43,7 +45,9 @@ final class Pending<T> extends CompletableFuture<T> {
     }
 
     private synchronized CompletableFuture<QuorateException> withdraw() {
-        if (withdrawal == null) call.giveUp(withdrawal = new CancelledException("the caller gave up", Retry.SAFE));
+        if (withdrawal == null) {
+            call.giveUp(withdrawal = new CancelledException("the caller gave up", Retry.SAFE));
+        }
         return call.outcome;
     }
 

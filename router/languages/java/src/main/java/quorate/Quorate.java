@@ -65,9 +65,9 @@ public final class Quorate extends Primitives implements AutoCloseable {
     }
 
     /**
-     * Makes up to 64 calls at one moment, all of them or none. Their primitives are {@link #together}, or they
-     * use one primitive without partitions. Throws {@link NotAppliedException} if a step fails, or if its
-     * condition does not hold.
+     * Makes up to 64 calls at one moment, all of them or none. Their primitives are {@link #together}, or
+     * they use one primitive without partitions. Throws {@link NotAppliedException} if a step fails, or if
+     * its condition does not hold.
      *
      * <pre>{@code
      * Step<Long> count = counter.step().increment();
@@ -95,8 +95,12 @@ public final class Quorate extends Primitives implements AutoCloseable {
         for (var step : steps) {
             var one = step.request;
             if (one.link != link) throw QuorateException.invalid("a step belongs to another client");
-            if (one.timeout != null) throw QuorateException.invalid("pass the timeout to transact, not to a step");
-            if (step.parts.size() > 1) throw new TooLargeException("a step has too many members", Retry.NEVER);
+            if (one.timeout != null) {
+                throw QuorateException.invalid("pass the timeout to transact, not to a step");
+            }
+            if (step.parts.size() > 1) {
+                throw new TooLargeException("a step has too many members", Retry.NEVER);
+            }
             if (one.session != null && one.session.isOver) {
                 var error = new NotAppliedException("a step's grant is lost; none took effect", Retry.NEVER);
                 error.index = steps.indexOf(step);
@@ -148,7 +152,10 @@ public final class Quorate extends Primitives implements AutoCloseable {
             return with(() -> this.timeout = timeout);
         }
 
-        /** The program {@code quorate} that runs the proxy; by default {@code QUORATE_PROGRAM}, or on the path. */
+        /**
+         * The program {@code quorate} that runs the proxy; by default {@code QUORATE_PROGRAM}, or on the
+         * path.
+         */
         public Builder program(String program) { return with(() -> this.program = program); }
 
         /** A proxy that runs already; by default {@code QUORATE_PROXY} and {@code QUORATE_PROXY_SECRET}. */

@@ -70,7 +70,8 @@ final class Session {
     }
 
     /** Begins a gRPC call. {@code end} gets null if it ends well. */
-    ClientCall<byte[], byte[]> stream(String path, int window, Consumer<Fields> each, Consumer<QuorateException> end) {
+    ClientCall<byte[], byte[]> stream(String path, int window, Consumer<Fields> each,
+        Consumer<QuorateException> end) {
         var method = MethodDescriptor.newBuilder(BYTES, BYTES).setFullMethodName(path.substring(1))
             .setType(MethodDescriptor.MethodType.BIDI_STREAMING).build();
         var call = connection.channel().newCall(method, CallOptions.DEFAULT.withExecutor(link.loop));
@@ -88,9 +89,11 @@ final class Session {
             @Override
             public void onClose(Status status, Metadata trailers) {
                 byte[] error = trailers.get(ERROR);
-                String why = status.getDescription() + (status.getCause() == null ? "" : ": " + status.getCause());
+                String why = status.getDescription() + (status.getCause() == null
+                    ? "" : ": " + status.getCause());
                 if (error != null) end.accept(QuorateException.of(Fields.parse(error, null)));
-                else if (status.getCode() == Status.Code.UNIMPLEMENTED) end.accept(QuorateException.invalid(why));
+                else if (status.getCode() == Status.Code.UNIMPLEMENTED) end.accept(QuorateException.invalid(
+                    why));
                 else end.accept(status.isOk() ? null : unavailable(why));
             }
         }, headers);
@@ -156,7 +159,8 @@ final class Session {
     }
 
     static Fields call(String path, byte[] request) {
-        return new Fields().put(Wire.CALL_METHOD, Codec.STR, path).put(Wire.CALL_REQUEST, Codec.BYTES, request);
+        return new Fields().put(Wire.CALL_METHOD, Codec.STR, path)
+            .put(Wire.CALL_REQUEST, Codec.BYTES, request);
     }
 
     void giveUp(long callId) {
@@ -169,7 +173,8 @@ final class Session {
             var call = sent.remove(one.one(Wire.RESULT_ID, Codec.INT));
             if (call == null) continue;
             weight -= call.weight();
-            call.answered(one.one(Wire.RESULT_RESPONSE, Codec.BYTES), one.optional(Wire.RESULT_ERROR, Codec.ERROR));
+            call.answered(one.one(Wire.RESULT_RESPONSE, Codec.BYTES), one.optional(Wire.RESULT_ERROR,
+                Codec.ERROR));
         }
         link.flushSoon();
     }

@@ -41,12 +41,14 @@ final class Values {
             .addSerializer(OffsetDateTime.class, date(it -> it))
             .addSerializer(ZonedDateTime.class, date(ZonedDateTime::toOffsetDateTime))
             .addSerializer(Instant.class, date(it -> it.atOffset(ZoneOffset.UTC)))
-            .addSerializer(Date.class, date(it -> Instant.ofEpochMilli(it.getTime()).atOffset(ZoneOffset.UTC)))
+            .addSerializer(Date.class, date(it -> Instant.ofEpochMilli(it.getTime())
+                .atOffset(ZoneOffset.UTC)))
             .addSerializer(UUID.class, ToStringSerializer.instance)
             .addSerializer(BigDecimal.class, ToStringSerializer.instance)
             .addKeySerializer(Number.class, new JsonSerializer<Number>() {
                 @Override
-                public void serialize(Number key, JsonGenerator out, SerializerProvider all) throws IOException {
+                public void serialize(Number key, JsonGenerator out, SerializerProvider all)
+                    throws IOException {
                     out.writeFieldName(key.toString());
                 }
             })

@@ -4,15 +4,17 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * The changes of a primitive, without a gap, from the moment at which it is returned. When its session is lost
- * it goes on in the next one, or fails if it has no position yet.
+ * The changes of a primitive, without a gap, from the moment at which it is returned. When its session is
+ * lost it goes on in the next one, or fails if it has no position yet.
  */
 public final class Watch<E> extends Cursor<E> {
     private final int told, asked;
     private final int[] starts;
     private volatile String position;
 
-    /** Takes the numbers of the position in responses and in the request, and of the fields that it replaces. */
+    /**
+     * Takes the numbers of the position in responses and in the request, and of the fields that it replaces.
+     */
     Watch(Request request, Function<Fields, E> read, int told, int asked, int... starts) {
         super(request, read);
         this.told = told;

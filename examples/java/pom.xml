@@ -1,0 +1,19 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>example</groupId>
+  <artifactId>leader-election</artifactId>
+  <version>1</version>
+  <properties>
+    <maven.compiler.source>17</maven.compiler.source>
+    <maven.compiler.target>17</maven.compiler.target>
+    <exec.mainClass>LeaderElection</exec.mainClass>
+  </properties>
+  <dependencies>
+    <dependency>
+      <groupId>quorate</groupId>
+      <artifactId>quorate</artifactId>
+      <version>0.1.0</version>
+    </dependency>
+  </dependencies>
+</project>

@@ -1,0 +1,232 @@
+import com.fasterxml.jackson.core.type.TypeReference;
+import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
+import java.lang.reflect.Type;
+import java.time.Duration;
+import java.time.Instant;
+import java.time.OffsetDateTime;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.UUID;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Supplier;
+import java.util.stream.LongStream;
+import java.util.stream.Stream;
+import quorate.*;
+
+/** Runs the scenario that its argument names. It prints a line when the test is to cause a fault. */
+public class Scenarios {
+    record User(String name, int age, List<String> tags) {}
+
+    static final Option BRIEFLY = Option.timeout(Duration.ofMillis(200));
+    static Quorate client;
+
+    public static void main(String[] arguments) throws Exception {
+        var settings = Quorate.builder().namespace(arguments[0]).sessionTimeout(Duration.ofSeconds(5));
+        try (var opened = client = settings.connect()) {
+            Scenarios.class.getDeclaredMethod(arguments[0]).invoke(null);
+        }
+        fails(ClientClosedException.class, client::reach);
+        assert ProcessHandle.current().children().count() == 0;
+    }
+
+    static <E> E fails(Class<E> kind, Runnable call) {
+        try {
+            call.run();
+        } catch (RuntimeException error) {
+            if (kind.isInstance(error)) return kind.cast(error);
+            if (kind.isInstance(error.getCause())) return kind.cast(error.getCause());
+            throw error;
+        }
+        throw new AssertionError("no " + kind);
+    }
+
+    static void basics() {
+        var users = client.together("a").map("users", String.class, User.class);
+        var alice = new User("alice", 3, List.of());
+        try (var watch = users.watch(); var grant = client.lock("report").acquire()) {
+            users.async().put("alice", alice).join();
+            assert grant.isValid() && watch.next().value().equals(alice);
+            fails(TimedOutException.class, () -> client.lock("report").acquire(BRIEFLY));
+        }
+        assert client.lock("report").holder().isEmpty();
+        assert users.compute("alice", old -> new User("alice", old.age + 1, old.tags)).age == 4;
+        fails(InvalidArgumentException.class, () -> users.get("alice", Option.ttl(Quorate.FOREVER)));
+        var jobs = client.together("a").workQueue("jobs", new TypeReference<List<User>>() {});
+        jobs.submitMany(List.of(List.of(alice), List.of()));
+        var task = jobs.take();
+        var unmet = users.step().putIfAbsent("alice", alice);
+        assert fails(NotAppliedException.class, () -> client.transact(task.step().complete(), unmet))
+            .index() == 1;
+        assert task.isValid() && task.value().equals(List.of(alice));
+        var count = client.together("a").counter("done").step().increment();
+        assert client.transact(task.step().complete(), count).get(count) == 1;
+        assert !task.isValid() && !task.isLost();
+        var late = jobs.take();
+        late.extend(Duration.ofMillis(100));
+        assert late.remaining().toMillis() <= 100;
+        loss(late).join();
+    }
+
+    static CompletableFuture<Void> loss(Held held) {
+        var lost = new CompletableFuture<Void>();
+        held.onLost(() -> lost.complete(null));
+        return lost;
+    }
+
+    @SuppressWarnings("unchecked")
+    static void values() {
+        Object[] all = {
+            "null", null, "true", true, "false", false, "zero", 0, "negative", -1000,
+            "largest integer", Long.MAX_VALUE, "smallest integer", Long.MIN_VALUE, "whole float", 1.0,
+            "short float", 1.5f, "long float", 0.1, "infinity", Double.POSITIVE_INFINITY, "empty text", "",
+            "text", "grüße 😀", "short text", "ab", "empty bytes", new byte[0], "bytes", new byte[] {0, -1},
+            "empty list", new ArrayList<>(), "list", new ArrayList<>(Arrays.asList(1, "a", null)),
+            "empty dict", new HashMap<>(), "record", new User("alice", 3, List.of("a")),
+            "date", Instant.parse("2030-01-02T03:04:05Z"),
+            "date with microseconds", Instant.parse("2030-01-02T03:04:05.123456Z"),
+            "date with an offset", OffsetDateTime.parse("2030-01-02T03:04:05+02:00"),
+        };
+        for (int at = 0; at < all.length; at += 2) {
+            var type = (Class<Object>) (all[at + 1] == null ? Object.class : all[at + 1].getClass());
+            var map = client.map("typed", Object.class, type);
+            map.put(all[at], all[at + 1]);
+            assert Objects.deepEquals(map.entry(all[at]).get().value(), all[at + 1]) : all[at];
+        }
+        for (var item : client.map("typed", String.class, Object.class).items()) {
+            client.map("copied", String.class, Object.class).put(item.getKey(), item.getValue());
+        }
+        var numbered = client.value("numbered", new TypeReference<Map<Integer, Object>>() {});
+        Map<Integer, Object> nested = Map.of(1, List.of(all[all.length - 1], "text"));
+        numbered.set(nested);
+        assert numbered.get().get().equals(nested);
+        client.queue("odd", String.class).offer("a");
+        assert fails(UnreadableException.class, client.queue("odd", Long.class)::take).raw()[1] == 'a';
+    }
+
+    static void bulk() {
+        var numbers = LongStream.range(0, 17_000).boxed().toList();
+        assert client.set("many", Long.class).addAll(numbers) == numbers.size();
+        var map = client.map("large", Long.class, byte[].class);
+        var items = new HashMap<Long, byte[]>();
+        for (long key = 0; key < 10; key++) items.put(key, new byte[600_000]);
+        map.putMany(items);
+        assert map.getMany(numbers).keySet().equals(items.keySet());
+        fails(TooLargeException.class, () -> map.put(0L, new byte[3 << 20]));
+        var log = client.log("log", Long.class);
+        log.appendMany(numbers.subList(0, 100));
+        assert log.consume("me").stream().limit(100).toList().equals(log.read().toList());
+    }
+
+    static void cancels() throws Exception {
+        var queue = client.queue("queue", Long.class);
+        var taken = new ArrayList<Long>();
+        for (long n = 0; n < 100; n++) {
+            var offer = queue.async().offer(n);
+            var take = queue.async().take();
+            var acquire = client.lock("lock").async().acquire().orTimeout(n % 9, TimeUnit.MILLISECONDS);
+            if (n % 2 == 0) take.orTimeout(n % 7, TimeUnit.MILLISECONDS);
+            else take.cancel(true);
+            take.handle((value, error) -> error == null && taken.add(value)).join();
+            acquire.handle((grant, error) -> error == null && grant.release()).join();
+            offer.join();
+        }
+        while (taken.size() < 100) taken.add(queue.take(Option.timeout(Duration.ofSeconds(30))));
+        assert taken.stream().sorted().toList().equals(LongStream.range(0, 100).boxed().toList());
+        var grant = client.lock("lock").acquire();
+        CompletableFuture.delayedExecutor(50, TimeUnit.MILLISECONDS)
+            .execute(Thread.currentThread()::interrupt);
+        assert fails(CancelledException.class, queue::take).retry() == Retry.SAFE;
+        grant.close();
+        assert Thread.interrupted() && client.lock("lock").acquire().isValid();
+    }
+
+    static void outage() throws Exception {
+        var value = client.value("v" + UUID.randomUUID(), Long.class);
+        value.set(0L);
+        var watch = value.watch();
+        var grant = client.lock("l" + UUID.randomUUID()).acquire();
+        var take = client.queue("empty", Long.class).async().take();
+        value.set(1L);
+        System.out.println("break " + ProcessHandle.current().children().mapToLong(ProcessHandle::pid).sum());
+        loss(grant).join();
+        fails(OutcomeUnknownException.class, take::join);
+        assert !grant.isValid() && !grant.release();
+        var unsent = value.async().set(2L);
+        System.out.println("mend");
+        unsent.join();
+        assert watch.next().value() == 1 && watch.next().value() == 2 && grant.isLost();
+    }
+
+    static int names;
+
+    /** Prints the outcome of each method, called with plain arguments on a new object. */
+    static void methods() throws Exception { visit(Primitives.class, () -> client); }
+
+    static void visit(Class<?> type, Supplier<Object> make) {
+        var seen = new HashSet<>(Set.of("async", "step", "work", "serve", "compute"));
+        for (var method : type.getDeclaredMethods()) {
+            if (!Modifier.isPublic(method.getModifiers())) continue;
+            if (List.of(method.getParameterTypes()).contains(TypeReference.class)) continue;
+            if (!seen.add(method.getName())) continue;
+            if (opens(method) || Held.class.isAssignableFrom(method.getReturnType())) {
+                visit(method.getReturnType(), () -> invoke(method, make.get()));
+            }
+            String outcome = "ok";
+            Object owner = make.get();
+            try {
+                if (invoke(method, owner) instanceof Cursor<?> cursor) {
+                    try (cursor) {
+                        if (!(cursor instanceof Watch)) cursor.poll(Duration.ofMillis(200));
+                    }
+                }
+            } catch (QuorateException error) {
+                outcome = error.kind() + " " + error.getMessage();
+            }
+            System.out.println(type.getSimpleName() + "." + method.getName() + " " + outcome);
+        }
+    }
+
+    static boolean opens(Method method) {
+        var type = method.getReturnType();
+        return !Held.class.isAssignableFrom(type)
+            && Stream.of(type.getClasses()).anyMatch(inner -> inner.getSimpleName().equals("Async"));
+    }
+
+    @SuppressWarnings("unchecked")
+    static Object invoke(Method method, Object owner) {
+        if (owner instanceof DistributedWorkQueue<?> jobs) jobs.submit(null);
+        if (owner instanceof DistributedQueue<?> queue) queue.offer(null);
+        if (owner instanceof DistributedList<?> list) list.extend(Arrays.asList(null, null));
+        var options = switch (method.getName()) {
+            case "semaphore" -> List.of(Option.permits(1));
+            case "latch" -> List.of(Option.count(1));
+            case "barrier" -> List.of(Option.parties(1));
+            case "await", "waitFor", "receive", "sendAny" -> List.of(BRIEFLY);
+            case "removeRange" -> List.of(Option.prefix(new byte[] {1}));
+            default -> List.<Option>of();
+        };
+        String text = (owner instanceof DistributedTree ? "/n" : "n") + names++;
+        Object[] arguments = Stream.of(method.getGenericParameterTypes()).map(Type::getTypeName).map(type -> {
+            if (type.contains("Option")) return options.toArray(Option[]::new);
+            if (type.contains("Class")) return Object.class;
+            if (type.contains("Map$Entry")) return List.of(Map.entry(text, 1L));
+            if (type.contains("Collection")) return type.contains("quorate") ? List.of() : List.of(text);
+            if (type.contains("Map")) return Map.of(text, 1L);
+            if (type.contains("Duration")) return Duration.ofMinutes(1);
+            return type.equals("long") ? (Object) 1L : type.equals("byte[]") ? text.getBytes() : text;
+        }).toArray();
+        try {
+            return method.invoke(owner, arguments);
+        } catch (ReflectiveOperationException error) {
+            throw error.getCause() instanceof QuorateException own ? own : new IllegalStateException(error);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+"""The Java client, through the scenarios of java/Scenarios.java."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import signal
+import subprocess
+import threading
+from contextlib import contextmanager
+
+import pytest
+
+import quorate.blocking
+from quorate.primitives.wire.codec import encode_value
+from quorate.router.languages.schema import FILE, camel, load
+from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
+from tests.helpers.waiting import GUARD_S
+from tests.languages.api import SECRET, proxy
+from tests.languages.jvm import java, maven, needs_java
+
+pytestmark = [pytest.mark.cluster, needs_java]
+long = pytest.mark.long("languages")
+SCENARIOS = ROOT / "tests/languages/java/Scenarios.java"
+EXAMPLE = ROOT / "examples/java/src/main/java/LeaderElection.java"
+
+
+@pytest.fixture
+def start(node, tmp_path):
+    program = tmp_path / "quorate"
+    program.write_text(f'#!/bin/sh\nexec {shlex.join(COMMAND)} "$@"\n')
+    program.chmod(0o700)
+
+    @contextmanager
+    def started(*arguments, main=SCENARIOS, url=node.url, code=0, **more):
+        env = environment(QUORATE_URL=url, QUORATE_PROGRAM=str(program), **more)
+        with subprocess.Popen([*java(main), *arguments], env=env, stdout=subprocess.PIPE, text=True) as one:
+            guard = threading.Timer(2 * GUARD_S, one.kill)
+            guard.start()
+            try:
+                yield one
+                assert one.wait() == code
+            finally:
+                guard.cancel()
+                one.kill()
+
+    return started
+
+
+@pytest.mark.parametrize("name", ["basics", *(pytest.param(one, marks=long) for one in ("bulk", "cancels"))])
+def test_the_scenario_holds(start, name):
+    with start(name) as process:
+        process.wait()
+
+
+@long
+def test_values_are_stored_as_the_vectors_say(start, node):
+    vectors = json.loads(FILE.with_name("values.json").read_text())
+    with proxy(node.url) as at, start("values", QUORATE_PROXY=at.address, QUORATE_PROXY_SECRET=SECRET) as one:
+        one.wait()
+    with quorate.blocking.connect(node.url, namespace="values") as client:
+        for name in ("typed", "copied"):
+            stored = {key: encode_value(value).hex() for key, value in client.map(name).items()}
+            assert stored == {one["name"]: one["stored"] for one in vectors if "stored" in one}
+
+
+@long
+def test_the_service_understands_every_method(start):
+    with start("methods") as process:
+        lines = [line.strip().split(" ", 1) for line in process.stdout]
+    outcomes = {
+        name.removeprefix("Distributed").replace("Primitives", "Client").replace("await", "wait").lower(): how
+        for name, how in lines
+    }
+    wanted = {f"{one.name}.{camel(it.name)}".lower() for one in load().services for it in one.methods}
+    assert wanted - set(outcomes) == {"session.open", "session.batch", "client.transact"}
+    failed = {name: how for name, how in outcomes.items() if how.split()[0] not in ("ok", "TimedOut")}
+    assert set(failed) <= {"machine.call", "machine.ask"}, str(failed)
+
+
+@long
+@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
+def test_a_failed_proxy_ends_grants_but_no_watch(start, fault):
+    with start("outage") as process:
+        child = int(process.stdout.readline().split()[1])
+        assert child
+        os.kill(child, fault)
+        process.stdout.readline()
+        if fault == signal.SIGSTOP:
+            os.kill(child, signal.SIGCONT)
+
+
+@long
+def test_a_killed_node_with_tls_ends_grants_but_no_watch(start):
+    port = free_port(2)
+    with Dev("--tls", "--grpc", str(port)) as dev:
+        files = dev.wait_for(r"ready: .*\?(\S+)")[1]
+        with start("outage", url=f"quorates+grpc://127.0.0.1:{port},127.0.0.1:{port + 1}?{files}") as process:
+            assert process.stdout.readline() == "break 0\n"
+            dev.kill(next(iter(dev.pids)))
+
+
+@long
+def test_python_succeeds_the_killed_leader_of_the_example(start, node):
+    with quorate.blocking.connect(node.url) as client, start(main=EXAMPLE, code=-signal.SIGKILL) as process:
+        assert process.stdout.readline().startswith(f"pid {process.pid}: term ")
+        assert process.stdout.readline() == "Elected leader!\n"
+        process.kill()
+        client.election("example").stand("python", timeout=GUARD_S).resign()
+
+
+@long
+def test_maven_builds_the_jar_and_javadoc_without_warnings():
+    maven("package", "javadoc:javadoc")
