@@ -113,3 +113,18 @@ def test_python_succeeds_the_killed_leader_of_the_example(start, node):
 @long
 def test_maven_builds_the_jar_and_javadoc_without_warnings():
     maven("package", "javadoc:javadoc")
+
+
+@long
+def test_a_proxy_on_a_unix_socket_needs_its_secret(start, node, tmp_path_factory, capfd):
+    folder = tmp_path_factory.mktemp("unix")
+    where = {"QUORATE_PROXY": f"unix:{folder}/s", "QUORATE_PROXY_SECRET_FILE": f"{folder}/secret"}
+    command = [*COMMAND, "proxy", "--url", node.url, "--listen", where["QUORATE_PROXY"]]
+    with subprocess.Popen(command, env=environment(**where), stdout=subprocess.PIPE) as served:
+        try:
+            served.stdout.readline()
+            with start("values", **where), start("values", code=1, QUORATE_PROXY_SECRET="wrong", **where):
+                pass
+        finally:
+            served.kill()
+    assert "UnauthenticatedException: cannot connect" in capfd.readouterr().err

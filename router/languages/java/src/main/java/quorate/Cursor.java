@@ -31,10 +31,12 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private static final Cleaner CLEANER = Cleaner.create();
     final Request request;
     private final Function<Fields, T> read;
-    private final BlockingQueue<Arrival> arrivals = new LinkedBlockingQueue<>();
-    private ClientCall<byte[], byte[]> call;
+    private BlockingQueue<Arrival> arrivals;
+    /** Acts on the gRPC call, on the loop, unless its connection is gone. Null between two calls. */
+    private Consumer<Consumer<ClientCall<byte[], byte[]>>> call;
     private volatile Cleaner.Cleanable cancel;
     private volatile boolean isClosed;
+    private Session reading;
     private QuorateException failure;
     private Fields next;
     private boolean mustAsk;
@@ -55,13 +57,18 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     void passed(Fields response) { hasBegun = true; }
 
     private void begin(long deadline) {
-        var session = Link.await(request.link.ready, deadline);
-        var queue = arrivals; // gRPC must not refer to the cursor, or a forgotten one would never be cleaned.
-        var begun = call = session.stream(request.path, WINDOW,
+        var session = reading = Link.await(request.link.ready, deadline);
+        // gRPC must not refer to the cursor, or a forgotten one would never be cleaned.
+        var queue = arrivals = new LinkedBlockingQueue<>();
+        var begun = session.stream(request.path, WINDOW,
             response -> queue.add(new Arrival(response, null)), error -> queue.add(new Arrival(null, error)));
         begun.sendMessage(request.bytes(session));
         if (request.mode != Request.Mode.PULL) begun.halfClose();
-        cancel = CLEANER.register(this, () -> session.link.loop.execute(() -> begun.cancel("closed", null)));
+        call = action -> session.link.loop.execute(() -> {
+            if (!session.isOver) action.accept(begun);
+        });
+        var own = call;
+        cancel = CLEANER.register(this, () -> own.accept(it -> it.cancel("closed", null)));
         if (isClosed) cancel.clean();
     }
 
@@ -79,16 +86,21 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
                 else if (refusal != null) throw refusal.copy();
                 return;
             }
-            if (mustAsk) request.link.loop.execute(() -> call.sendMessage(new byte[0]));
+            if (mustAsk) call.accept(it -> it.sendMessage(new byte[0]));
             mustAsk = false;
-            arrival = arrivals.poll(deadline - Link.now(), TimeUnit.MICROSECONDS);
+            arrival = arrivals.poll(Math.min(deadline - Link.now(), 1_000_000), TimeUnit.MICROSECONDS);
         } catch (InterruptedException error) {
             throw QuorateException.interrupted();
         }
-        if (arrival == null) throw QuorateException.timedOut();
+        if (arrival == null) {
+            if (Link.now() >= deadline && !reading.isOver) throw QuorateException.timedOut();
+            if (!reading.isOver) return;
+            // gRPC may withhold the call's end behind responses that can no longer be asked for.
+            arrival = new Arrival(null, new UnavailableException("the session has ended", Retry.SAFE));
+        }
         var error = arrival.error;
         if (arrival.response != null) {
-            call.request(1);
+            call.accept(it -> it.request(1));
             if (hasItem(arrival.response)) next = arrival.response;
             else passed(arrival.response);
         } else if (error == null) {
