@@ -13,6 +13,7 @@ from quorate.primitives.types.etcd.wire import Refusal
 from quorate.router.grpc.connection import CROWDED_BYTES, CROWDED_CALLS, UNSENT_BYTES_MAX, Call
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
+from quorate.shards.etcd.serving.dialect import ETCD
 from quorate.shards.etcd.wire.messages import decode, encode
 from quorate.shards.etcd.wire.weights import ANY, PARTS_MAX, Weight, check_parts
 from quorate.shards.serving.calls import Failure, Peer
@@ -122,7 +123,7 @@ def test_a_large_answer_is_sent_in_slices_however_fast_its_client_reads() -> Non
             self.later += 1
 
     around: Any = Surroundings()
-    link = Link(around, Caller(""), 0, {RANGE: Ranges.direct}, None, around)
+    link = Link(around, Caller(""), 0, {RANGE: Ranges.direct}, None, around, ETCD)
     client = GrpcClient(window=1 << 30)
     client.http.increment_flow_control_window(1 << 30)
     client.call(RANGE.decode(), encode("RangeRequest", {"revision": 4 * SLICE_BYTES}))
