@@ -30,14 +30,15 @@ QUOTA_BYTES: Final = 8 << 30
 """The default of 2 GB would end long loads with large values."""
 
 
-def start_etcd(directory: Path, nodes: int) -> Servers:
+def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Servers:
     """Starts a cluster. Servers that are killed are restarted."""
     names = node_names(nodes)
     ports = free_ports(2 * nodes)
     clients, peers = ports[:nodes], ports[nodes:]
     servers = CountingServers(directory, etcd_leads, etcd_syncs)
     for number, name in enumerate(names):
-        servers.start(name, command(names, clients, peers, number, make_directory(directory, name)))
+        installed, *flags = command(names, clients, peers, number, make_directory(directory, name))
+        servers.start(name, [str(program or installed), *flags])
     servers.addresses = [f"127.0.0.1:{port}" for port in clients]
     servers.wait(lambda: all(map(etcd_serves, servers.addresses)))
     servers.keep()

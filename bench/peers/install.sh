@@ -59,6 +59,10 @@ target=$(cd "$venv/peers" && pwd)
 if command -v go >/dev/null; then
 	echo "building the load generator in Go"
 	(cd "$here/native/etcd" && go build -trimpath -buildvcs=false -o "$target/etcd-load" .) || lack "the load generator in Go is not built"
+	(cd "$here/native/etcd-member" && go build -trimpath -buildvcs=false -o "$target/etcd-member" .) || lack "etcd 3.6 is not built"
+	if test -d "$here/../../router/languages/go"; then # Only a checkout has the client.
+		(cd "$here/native/quorate" && go build -trimpath -buildvcs=false -o "$target/quorate-load" .) || lack "Quorate's load generator in Go is not built"
+	fi
 else
 	lack "etcd's load generator needs Go 1.21 or newer"
 fi

@@ -37,6 +37,7 @@ ANSWER_SECONDS: Final = 30.0
 """For all nodes to tell their status."""
 _ETCD_PORTS: Final = 200
 """From a node's client port to its port for clients of etcd."""
+_GRPC_PORTS: Final = 300
 _DASHBOARD_PORT: Final = 99
 """From the first node's client port to that of its metrics."""
 READING_SECONDS: Final = 1.0
@@ -50,11 +51,13 @@ class DevCluster:
 
     def __init__(
         self, directory: Path, nodes: int, groups: int, *, tls: bool = False, reads_metrics: bool = False,
-        etcd: bool = False,
+        etcd: bool = False, grpc: bool = False,
     ) -> None:
         """``etcd``: the nodes also serve clients of etcd, at :attr:`etcd_addresses`."""
         etcd_ports = range(_ETCD_PORTS, _ETCD_PORTS + nodes) if etcd else ()
-        port = free_node_port(nodes, _DASHBOARD_PORT, *etcd_ports)
+        grpc_ports = range(_GRPC_PORTS, _GRPC_PORTS + nodes) if grpc else ()
+        port = free_node_port(nodes, _DASHBOARD_PORT, *etcd_ports, *grpc_ports)
+        self.grpc_addresses: Final = [f"127.0.0.1:{port + offset}" for offset in grpc_ports]
         self.etcd_addresses: Final = [f"127.0.0.1:{port + offset}" for offset in etcd_ports]
         """In the order of the nodes."""
         self._errors: Final = directory / "dev.log"
@@ -62,6 +65,7 @@ class DevCluster:
             self._process: Final = subprocess.Popen(
                 [sys.executable, "-P", "-m", "quorate", "dev", "--nodes", f"{nodes}", "--port", f"{port}",
                  "--groups", f"{groups}", "--data", directory / "data", *(["--tls"] if tls else []),
+                 *(["--grpc", f"{port + _GRPC_PORTS}"] if grpc else []),
                  *(["--etcd", f"{port + _ETCD_PORTS}"] if etcd else [])],
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, text=True,
                 env=environment(), process_group=0,

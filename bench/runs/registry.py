@@ -6,6 +6,7 @@ from typing import Final
 
 from quorate.bench.peers.catalog import SUBJECTS as PEERS
 from quorate.bench.peers.etcd_on_quorate import QUORATE_ETCD
+from quorate.bench.peers.go_clients import GO_CLIENTS
 from quorate.bench.runs.quorate_subject import (
     QUORATE,
     QUORATE_ASYNCIO,
@@ -21,9 +22,10 @@ _OWN: Final[tuple[Subject, ...]] = (
     QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
     QUORATE_EMBEDDED,
 )
-SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS)}
+SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS)}
 _SPECIAL: Final = tuple(
-    subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)
+    subject.name
+    for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, *GO_CLIENTS)
 )
 USUAL: Final = tuple(name for name in SUBJECTS if name not in _SPECIAL)
 """Those that are measured unless others are named."""

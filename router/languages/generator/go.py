@@ -140,7 +140,9 @@ class _Writer:
 
     def _put(self, writer: str, field: Field, value: str) -> str:
         one, arguments = f"put{camel(field.type)}", f"{writer}, {field.number}, {value}"
-        return f"{one}({arguments})" if field.label == "one" else f"put{camel(field.label)}({arguments}, {one})"
+        if field.label == "one":
+            return f"{one}({arguments})"
+        return f"put{camel(field.label)}({arguments}, {one})"
 
     # --- Messages, options and errors -----------------------------------------------------------------
 
@@ -189,7 +191,8 @@ class _Writer:
                 members.append(f"{doc}{public} {self._type(one)}")
         if message.role == "event":
             members.append("// A watch can continue [After] it, unless it is empty.\nPosition Position")
-            methods.append(_block(f"func (e *{self._named(message.name)}) at(p Position)", ["e.Position = p"]))
+            setter = f"func (e *{self._named(message.name)}) at(p Position)"
+            methods.append(_block(setter, ["e.Position = p"]))
         head = f"type {name}{self._variables(message.name, declared=True)} struct"
         yield self._doc(name, message.doc) + _block(head, ["\n\n".join(members)])
         yield from methods
@@ -204,7 +207,8 @@ class _Writer:
             elif message.role == "event" and one.label == "optional":
                 line = f"get{camel(one.type)}(f, &it.{public})\n\tit.Has{public} = true"
             cases.append(f"case {one.number}:\n\t{line}\n")
-        lines = [_block("for f := m.fields(); f.next();", [f"switch f.number {{\n{''.join(cases)}}}"]).strip()]
+        switch = f"switch f.number {{\n{''.join(cases)}}}"
+        lines = [_block("for f := m.fields(); f.next();", [switch]).strip()]
         if is_held:
             lines = [f"it := new({kind[1:]})", *lines, "m.session.hold(&it.Lease)", "*to = it"]
         head = f"func get{message.name}{self._variables(message.name, declared=True)}"

@@ -1,0 +1,1 @@
+../etcd/measure.go

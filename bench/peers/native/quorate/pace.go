@@ -1,0 +1,1 @@
+../etcd/pace.go

@@ -1,0 +1,48 @@
+"""Runs the Go client's own tests, each time with a new cluster."""
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import quorate.testing
+from tests.helpers.devprocess import environment
+from tests.languages.api import SECRET, proxy
+
+ROOT = Path(__file__).resolve().parents[2]
+CLIENT = ROOT / "router" / "languages" / "go"
+PROGRAM = str(Path(sys.executable).with_name("quorate"))
+pytestmark = [pytest.mark.cluster, pytest.mark.skipif(not shutil.which("go"), reason="Go is not installed")]
+
+
+def go_test(url, *options, **variables):
+    env = environment(QUORATE_URL=url, QUORATE_PROGRAM=PROGRAM, **variables)
+    subprocess.run(["go", "test", "-v", "-count=1", "-timeout=5m", *options], cwd=CLIENT, env=env, check=True)
+
+
+def test_the_examples_of_the_package_print_what_they_say():
+    with quorate.testing.cluster(1, groups=1) as cluster, proxy(cluster.url) as process:
+        go_test("", "-vet=off", "-run=Example", QUORATE_PROXY=process.address, QUORATE_PROXY_SECRET=SECRET)
+
+
+@pytest.mark.long("languages")
+def test_the_client_keeps_its_guarantees_by_a_child():
+    with quorate.testing.cluster(1, groups=1) as cluster:
+        go_test(cluster.url, "-race", "-run=Test")
+
+
+@pytest.mark.long("languages")
+def test_the_client_goes_on_at_another_node():
+    with quorate.testing.cluster(groups=1, grpc=True) as cluster:
+        pids = {node.grpc_address: node.pid for node in cluster.nodes}
+        go_test(f"quorate+grpc://{','.join(pids)}", "-race", "-run=AFailed", TEST_NODES=json.dumps(pids))
+
+
+@pytest.mark.long("languages")
+@pytest.mark.parametrize("module", ["router/languages/go", "examples/go", "bench/peers/native/quorate"])
+def test_gofmt_and_vet_find_nothing(module):
+    assert not subprocess.check_output(["gofmt", "-l", "."], cwd=ROOT / module)
+    subprocess.run(["go", "vet", "./..."], cwd=ROOT / module, check=True)
