@@ -1,0 +1,207 @@
+"""What a client that is made from the specification gets from the service."""
+
+from __future__ import annotations
+
+import json
+import math
+import time
+from itertools import islice
+from random import Random
+
+import pytest
+
+import quorate.blocking
+from quorate.primitives.wire.codec import decode_value
+from quorate.primitives.wire.codec import encode_value as cbor
+from quorate.router.grpc.status import Status
+from tests.helpers.chance import SEED
+from tests.helpers.devprocess import ROOT
+from tests.helpers.waiting import GUARD_S, wait_until
+from tests.languages.api import Api, Failed, Stream, clock, message, packed, proxy
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.fixture(scope="module")
+def address(node):
+    with proxy(node.url) as process:
+        yield process.address
+
+
+@pytest.fixture
+def python(node, request):
+    with quorate.blocking.connect(node.url, namespace=request.node.name) as client:
+        yield client
+
+
+@pytest.fixture
+def api(address, python):
+    with Api(address) as opened:
+        yield opened.open(namespace=python.namespace)
+        opened.close()
+
+
+def results(batch, count):
+    return {one.id: one for one in islice((one for part in batch for one in part.results), count)}
+
+
+def events(watch):
+    return (one for one in watch if one.HasField("result"))
+
+
+def test_values_are_stored_in_one_form_or_refused(api, python):
+    for vector in json.loads((ROOT / "router/languages/values.json").read_text()):
+        if "refused" in vector:
+            with pytest.raises(Failed) as failed:
+                api.call("Value.Set", "v", value=bytes.fromhex(vector["refused"]))
+            assert (failed.value.status, failed.value.error.retry) == (Status.INVALID_ARGUMENT, "never")
+            continue
+        for text in (vector["stored"], *vector["accepted"]):
+            api.call("Value.Set", "v", value=bytes.fromhex(text))
+            assert api.call("Value.Get", "v").hex() == vector["stored"]
+            assert python.value("v").compare_and_set(decode_value(bytes.fromhex(vector["stored"])), "other")
+
+
+def test_null_is_a_value_and_a_missing_one_is_absent(api, python):
+    python.map("m").put("k", None)
+    assert [api.call("Map.Get", "m", key=cbor(key)) for key in ("k", "other")] == [cbor(None), None]
+
+
+def test_an_error_has_its_kind_and_says_whether_a_retry_is_safe(api):
+    small = {"name": "q", "capacity": 1}
+    api.call("Queue.Offer", small, value=cbor(1))
+    for call, expected in (
+        (lambda: api.call("Queue.Offer", small, value=cbor(2)), ("QueueFull", "safe")),
+        (lambda: api.call("Counter.Increment", "q"), ("TypeMismatch", "never")),
+        (lambda: api.call("List.Get", "l", index=3), ("NotFound", "never")),
+        (lambda: api.call("Map.Get", "m"), ("InvalidArgument", "never")),
+        (lambda: api.call("SortedMap.RemoveRange", "s", start=cbor(None)), ("InvalidArgument", "never")),
+        (lambda: api.call("Set.AddAll", "s", elements=[b"\1"] * 20_000), ("TooLarge", "never")),
+        (lambda: api.call("Counter.Get", {"name": "c", "session": "gone"}), ("SessionLost", "safe")),
+        (lambda: api.call("Lock.Acquire", {"name": "l", "session": ""}), ("InvalidArgument", "never")),
+    ):
+        with pytest.raises(Failed) as failed:
+            call()
+        assert (failed.value.error.kind, failed.value.trailers[b"quorate-retry"].decode()) == expected
+
+
+@pytest.mark.parametrize("is_batched", [False, True])
+def test_a_take_that_is_given_up_loses_no_element(api, python, is_batched):
+    random, taken = Random(SEED), []
+    python.queue("q").offer_many(range(100))
+    batch = Stream(api, "Session.Batch").send(session=api.session)
+    for _ in range(120):
+        if is_batched:
+            batch.send(calls=[packed("Queue.Take", 1, target={"name": "q"})])
+        else:
+            take = api.begin("Queue.Take", "q")
+        time.sleep(random.random() / 300)  # Gives up before, during and after the grant.
+        if is_batched:
+            (result,) = next(batch.send(calls=[{"id": 1}])).results
+            assert result.error.kind in ("", "Cancelled")
+            taken.append(message("Queue.Take", "Response").FromString(result.response).result)
+        else:
+            try:
+                taken.append(next(take.send()).result)
+            except Failed as failed:
+                assert (failed.status, failed.error.retry) == (Status.CANCELLED, "safe")
+    rest = set(range(100)) - {decode_value(one) for one in taken if one}
+    wait_until(lambda: set(python.queue("q")) == rest)
+    assert len(rest) + sum(map(bool, taken)) == 100
+
+
+def test_writes_of_a_batch_keep_their_order_and_a_bad_or_waiting_call_disturbs_none(api, python):
+    calls = [packed("List.Append", n, target={"name": "l"}, value=cbor(n)) for n in range(1500)]
+    calls += [packed("Counter.Get", n, target={"name": "c"}) for n in range(1500, 2500)]
+    bad = [{"id": -1, "method": "/no"}, {**calls[0], "id": -2, "request": b"\xff"}, packed("Map.Keys", -3)]
+    waiting = packed("Queue.Take", -4, target={"name": "q"})
+    batch = Stream(api, "Session.Batch").send(session=api.session, calls=[waiting, *bad, *calls])
+    found = results(batch, 2503)
+    assert {id for id, one in found.items() if one.error.kind} == {-1, -2, -3}
+    assert list(python.list("l")) == list(range(1500))
+
+
+def test_a_transaction_takes_effect_as_a_whole_with_its_grants(api, python):
+    jobs, stock = ({"name": name, "together": "shop"} for name in ("jobs", "stock"))
+    api.call("WorkQueue.Submit", jobs, value=cbor("ship"))
+    (taken,) = api.call("Client.Transact", {}, steps=[packed("WorkQueue.TryTake", target=jobs)])
+    task = message("WorkQueue.TryTake", "Response").FromString(taken.response).result
+
+    def finish(old):
+        return api.call("Client.Transact", {}, steps=[
+            packed("Task.Complete", target={"held": task.held}),
+            packed("Counter.CompareAndSet", target=stock, old=old, new=7),
+        ])
+
+    with pytest.raises(Failed) as failed:
+        finish(3)
+    assert (failed.value.error.kind, failed.value.error.index) == ("NotApplied", 1)
+    assert api.ping(task.held).held_until[0] > clock()
+    finish(0)
+    shop = python.together("shop")
+    assert (shop.counter("stock").get(), shop.work_queue("jobs").stats().completed) == (7, 1)
+
+
+def test_a_deposed_leader_hears_it_without_a_ping(api, python):
+    term = api.call("Election.Stand", "e")
+    assert python.election("e").evict(term.id)
+    promise = next(api.pings)
+    assert (promise.held, promise.held_until) == ([term.held], [0])
+
+
+def test_a_task_that_no_ping_names_returns_to_its_queue_and_a_named_one_stays(api, python):
+    jobs = python.work_queue("w")
+    jobs.submit_many([1, 2])
+    kept, _ = api.open(3, namespace=python.namespace).call("WorkQueue.TakeMany", "w", n=2)
+    wait_until(lambda: api.ping(kept.held) and jobs.stats().ready == 1)
+    assert api.call("Task.Fail", {"held": kept.held}, retry_in=math.inf)
+    assert (jobs.stats().dead, jobs.stats().completed) == (1, 0)
+
+
+def test_closing_releases_at_once_and_completes_no_task(address, python):
+    python.work_queue("w").submit(1)
+    with Api(address) as api:
+        api.open(namespace=python.namespace)
+        api.ping(api.call("Lock.Acquire", "l").held, api.call("WorkQueue.Take", "w").held)
+        api.close()
+    assert python.lock("l").acquire(timeout=GUARD_S)
+    assert python.work_queue("w").take(timeout=GUARD_S).value == 1
+
+
+def test_a_watch_continues_at_each_position_even_within_one_change(api, python):
+    keys = [b"%04d" % n for n in range(600)]
+    for at in range(0, len(keys), 100):
+        python.etcd().transact([], [quorate.EtcdPut(key) for key in keys[at : at + 100]])
+    watch = api.begin("Etcd.Watch", "etcd")
+    next(watch)
+    python.etcd().remove_range(prefix="0")
+    python.etcd().put("end", "")
+    seen = list(islice(events(watch), 601))
+    assert [one.result.key for one in seen] == [*keys, b"end"]
+    for at in (0, 300, 598, 599):
+        again = events(api.begin("Etcd.Watch", "etcd", position=seen[at].position))
+        assert list(islice(again, 2 if at < 599 else 1))[-1].result == seen[min(at + 2, 600)].result
+
+
+@pytest.mark.long("languages")
+def test_a_slow_reader_misses_no_event_and_stops_no_other_watch(address, api, python):
+    large = python.map("m", pinned=True)
+    large.put(-1, 0)
+    with Api(address) as slow:
+        slow.session = api.session
+        next(watch := slow.begin("Map.Watch", "m"))
+        for key in range(70):
+            large.put(key, bytes(100_000))
+        listed = next(events(api.begin("Map.Watch", "m", key=cbor(-1), initial=True)))
+        assert listed.result.kind == "listed"
+        assert [decode_value(one.result.key) for one in islice(events(watch), 70)] == list(range(70))
+
+
+def test_a_consumer_is_done_only_with_the_entries_that_it_has_asked_beyond(api, python):
+    python.log("l").append_many(["a", "b"])
+    entries = api.begin("Log.Consume", "l", consumer="c")
+    next(entries)
+    last = next(entries.send()).result
+    assert (python.log("l").saved("c") or 0) <= last.index
+    entries.send()
+    wait_until(lambda: python.log("l").saved("c") == last.index + 1)

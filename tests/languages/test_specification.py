@@ -1,0 +1,107 @@
+"""The specification follows from the handles, never breaks a client, and is enough to write one."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+
+import pytest
+from google.protobuf import descriptor_pb2
+
+import quorate.blocking
+from quorate.primitives.registry import TYPES
+from quorate.router.blocking.generator import Unsupported
+from quorate.router.languages.generator.__main__ import files
+from quorate.router.languages.generator.specification import number
+from quorate.router.languages.schema import Field, load
+from quorate.shards.api.messages import describe
+from tests.etcd.installing import INSTALLED
+from tests.helpers.devprocess import ROOT, environment
+from tests.helpers.waiting import GUARD_S
+from tests.languages.api import SECRET, proxy
+
+PROTO = ROOT / "router" / "languages" / "proto"
+RELEASED = ROOT / "tests" / "fixtures" / "api_v1.binpb.gz"
+"""After a release: ``buf build router/languages/proto --exclude-source-info -o`` this file."""
+PACKAGES = ("@bufbuild/buf@1.76.0", "@grpc/grpc-js@1.14.7", "@grpc/proto-loader@0.8.1")
+
+
+def run(*command, **options):
+    done = subprocess.run(command, capture_output=True, timeout=5 * GUARD_S, check=False, **options)
+    assert done.returncode == 0, (done.stdout + done.stderr).decode()
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def node_modules():
+    if not shutil.which("npm"):
+        pytest.skip("needs Node.js with npm")
+    run("npm", "install", "--no-audit", "--prefer-offline", "--prefix", INSTALLED / "node", *PACKAGES)
+    return INSTALLED / "node" / "node_modules"
+
+
+@pytest.mark.interpreted
+def test_the_specification_and_the_typed_methods_are_up_to_date():
+    stale = [path for path, text in files().items() if not path.exists() or path.read_text("utf-8") != text]
+    assert not stale, "the handles have changed: run make generated"
+
+
+def test_each_type_has_a_service():
+    assert {one.name for one in TYPES} <= {one.opener for one in load().services if one.parent == "Client"}
+
+
+def test_a_new_field_changes_no_number_and_a_lost_one_is_refused():
+    schema = load()
+    fields = schema.messages["MapServicePutRequest"].fields
+    before = [field.number for field in fields]
+    fields.insert(0, Field("new", "int"))
+    number(schema, load())
+    assert [field.number for field in fields] == [max(before) + 1, *before]
+    fields[2].name = "renamed"
+    with pytest.raises(Unsupported, match=r"MapServicePutRequest\.key"):
+        number(schema, load())
+
+
+@pytest.mark.long("languages")
+def test_buf_finds_no_flaw_and_no_break_and_reads_what_the_service_serves(node_modules):
+    buf = node_modules / ".bin" / "buf"
+    run(buf, "lint", PROTO)
+    run(buf, "breaking", PROTO, "--against", RELEASED)
+    built = run(buf, "build", PROTO, "--as-file-descriptor-set", "--exclude-source-info", "-o", "-")
+    (file,) = descriptor_pb2.FileDescriptorSet.FromString(built).file
+    for field in (field for message in file.message_type for field in message.field):
+        field.ClearField("json_name")
+    file.ClearField("options")
+    is_same = file == describe()
+    assert is_same
+
+
+@pytest.mark.cluster
+@pytest.mark.skipif(not shutil.which("grpcurl"), reason="needs grpcurl")
+def test_grpcurl_needs_no_file(quorate_url):
+    with proxy(quorate_url) as process:
+        command = ("grpcurl", "-plaintext", "-H", f"authorization: Bearer {SECRET}")
+        assert b"quorate.v1.MapService" in run(*command, process.address, "list")
+        assert b"SERVING" in run(*command, process.address, "grpc.health.v1.Health/Check")
+        added = run(*command, "-d", '{"target": {"name": "c"}, "n": 3}', process.address,
+                    "quorate.v1.CounterService/Add")
+    assert json.loads(added) == {"result": "3"}
+
+
+@pytest.mark.cluster
+@pytest.mark.long("languages")
+def test_the_manuals_client_for_nodejs_holds_a_lock(node_modules, quorate_url, tmp_path):
+    (program,) = re.findall(r"```js\n(.*?)```", (ROOT / "docs/languages.md").read_text("utf-8"), re.DOTALL)
+    (tmp_path / "lock.js").write_text(program)
+    shutil.copy(PROTO / "quorate" / "v1" / "quorate_generated.proto", tmp_path)
+    with proxy(quorate_url) as process, quorate.blocking.connect(quorate_url) as python:
+        env = environment(
+            QUORATE_PROXY=process.address, QUORATE_PROXY_SECRET=SECRET, NODE_PATH=str(node_modules)
+        )
+        with subprocess.Popen(["node", "lock.js"], cwd=tmp_path, env=env, stdout=subprocess.PIPE) as node:
+            token = int(node.stdout.readline().split()[-1])
+            assert python.lock("report").acquire(timeout=GUARD_S).token > token
+            assert node.communicate(timeout=GUARD_S)[0].splitlines()[-1] == b"released: true"
+        assert node.returncode == 0
