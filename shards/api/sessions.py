@@ -20,7 +20,7 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.errors import ClientClosed, Overloaded, SessionLost
-from quorate.primitives.handles.holding import Held, Interrupted
+from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
 from quorate.primitives.types.election.handle import Term
 from quorate.router.client.client import Client
 from quorate.shards.api.messages import encode
@@ -34,12 +34,13 @@ NEEDS_SESSION: Final = "this call holds something, so its target needs a session
 class _Hold:
     """A grant of the program."""
 
-    __slots__ = ("dropped", "held", "is_lost", "named_s")
+    __slots__ = ("dropped", "held", "is_lost", "named_s", "until")
 
     def __init__(self, held: Held) -> None:
         self.held: Final = held
         self.named_s = trio.current_time()
         """When the program was last promised something about it."""
+        self.until = 0
         self.is_lost = False
         self.dropped: trio.Event | None = None
         """Exists once a task attends to it. A grant that is released between two pings needs none."""
@@ -172,9 +173,13 @@ class Session:
         ))
 
     def _until(self, hold: _Hold | None) -> int:
+        if hold is None or hold.is_lost or hold.held.is_done:
+            return 0
         since_s = trio.current_time() - self._heard_s  # First, so that a pause in between promises less.
-        left_s = 0 if hold is None or hold.is_lost else hold.held.remaining()
-        return self._their_us + int(min(self.timeout_s, since_s + left_s) * DRIFT * 1e6) if left_s else 0
+        if left_s := hold.held.remaining():
+            hold.until = self._their_us + int(min(self.timeout_s, since_s + left_s) * DRIFT * 1e6)
+        # The last promise stands during a release, since its transaction may not take effect.
+        return hold.until if left_s or hold.held.state == RELEASED else 0
 
     # --- Grants ---------------------------------------------------------------------------------------
 

@@ -13,7 +13,8 @@ from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.api import Api, clock, proxy
 
 pytestmark = pytest.mark.cluster
-TIMEOUT_S = 3
+TIMEOUT_S = 4.25
+"""No other session has it."""
 PLANTED = "import math\nfrom quorate.shards.api.sessions import Session as S, trio\n"
 BROKEN = {
     "stream_breaks": """
@@ -48,7 +49,8 @@ def lock_is_deleted(process, api, rival):
 
 def session_is_ended(process, api, rival):
     found = (rival.admin("sessions", group["group"], 0) for group in rival.admin("groups") if group["group"])
-    (id,) = {one["id"] for page in found for one in page["sessions"] if one["name"] == rival.namespace}
+    sessions = (one for page in found for one in page["sessions"] if one["holdings"])
+    (id,) = {one["id"] for one in sessions if one["timeout_ms"] == 1000 * TIMEOUT_S}
     rival.admin("session-end", id)
     for _ in range(20):  # A client that writes registers anew.
         api.begin("Counter.Increment", "work", True)
@@ -61,7 +63,7 @@ def margin_us(url, fault, planted="", timeout_s=TIMEOUT_S, patience_s=GUARD_S):
         ThreadPoolExecutor(1) as pool,
     ):
         api.call("Lock.Waiting", "report")  # The proxy loads its code before the session's time runs.
-        grant = api.open(timeout_s, name=rival.namespace).call("Lock.Acquire", "report")
+        grant = api.open(timeout_s).call("Lock.Acquire", "report")
         (promised,) = api.ping(grant.held).held_until
         assert promised
         done = pool.submit(fault, process, api, rival)

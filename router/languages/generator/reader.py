@@ -100,7 +100,7 @@ class Reader:
         errors = {
             name: kind.__bases__[0].__name__.removeprefix("QuorateError")
             for name, kind in sorted(self._classes.items())
-            if isinstance(kind, type) and QuorateError in kind.__mro__[1:]
+            if isinstance(kind, type) and QuorateError in kind.__mro__[1:] and ".primitives." in home(kind)
         }
         return Schema(self._services, self._messages, errors | rules.ERRORS)
 

@@ -296,9 +296,6 @@ const ErrDeleted Kind = "Deleted"
 // ErrDeposed is a kind of [Error].
 const ErrDeposed Kind = "Deposed"
 
-// ErrDirectoryInUse is a kind of [ErrStartError].
-const ErrDirectoryInUse Kind = "DirectoryInUse"
-
 // ErrDiskFull is a kind of [ErrOverloaded].
 const ErrDiskFull Kind = "DiskFull"
 
@@ -319,9 +316,6 @@ const ErrMembershipEnded Kind = "MembershipEnded"
 
 // ErrNoParent is a kind of [Error].
 const ErrNoParent Kind = "NoParent"
-
-// ErrNodeFailed is a kind of [Error].
-const ErrNodeFailed Kind = "NodeFailed"
 
 // ErrNotApplied is a kind of [Error].
 const ErrNotApplied Kind = "NotApplied"
@@ -356,9 +350,6 @@ const ErrSessionClosing Kind = "SessionClosing"
 // ErrSessionLost is a kind of [Error].
 const ErrSessionLost Kind = "SessionLost"
 
-// ErrStartError is a kind of [Error].
-const ErrStartError Kind = "StartError"
-
 // ErrTooFewPermits is a kind of [Error].
 const ErrTooFewPermits Kind = "TooFewPermits"
 
@@ -387,8 +378,6 @@ func (k Kind) parent() Kind {
 	switch k {
 	case ErrClientClosed:
 		return ErrUnavailable
-	case ErrDirectoryInUse:
-		return ErrStartError
 	case ErrDiskFull:
 		return ErrOverloaded
 	case ErrQueueFull:

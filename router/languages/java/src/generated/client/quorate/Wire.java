@@ -49,13 +49,11 @@ final class Wire {
             case "ConfigMismatch" -> new ConfigMismatchException(message, retry);
             case "Deleted" -> new DeletedException(message, retry);
             case "Deposed" -> new DeposedException(message, retry);
-            case "DirectoryInUse" -> new DirectoryInUseException(message, retry);
             case "DiskFull" -> new DiskFullException(message, retry);
             case "EntriesMissed" -> new EntriesMissedException(message, retry);
             case "HasChildren" -> new HasChildrenException(message, retry);
             case "MembershipEnded" -> new MembershipEndedException(message, retry);
             case "NoParent" -> new NoParentException(message, retry);
-            case "NodeFailed" -> new NodeFailedException(message, retry);
             case "NotApplied" -> new NotAppliedException(message, retry);
             case "OutcomeUnknown" -> new OutcomeUnknownException(message, retry);
             case "OverflowRefused" -> new OverflowRefusedException(message, retry);
@@ -66,7 +64,6 @@ final class Wire {
             case "QuotaExceeded" -> new QuotaExceededException(message, retry);
             case "SessionClosing" -> new SessionClosingException(message, retry);
             case "SessionLost" -> new SessionLostException(message, retry);
-            case "StartError" -> new StartException(message, retry);
             case "TooFewPermits" -> new TooFewPermitsException(message, retry);
             case "TooLarge" -> new TooLargeException(message, retry);
             case "TypeMismatch" -> new TypeMismatchException(message, retry);
