@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from importlib import import_module
 from typing import Any, Final
 
 _homes: Final[dict[type, str]] = {}
@@ -14,6 +15,8 @@ def publish(*kinds: type, module: str = "quorate") -> None:
         _resolve_annotations(kind)
         _homes[kind] = kind.__module__
         kind.__module__ = module
+        _steady_pickles(kind)
+    import_module("quorate._former_paths").register_loaded(home(kinds[-1]))
 
 
 def home(kind: type) -> str:
@@ -30,3 +33,23 @@ def _resolve_annotations(kind: Any) -> None:
             annotations[name] = eval(text, vars(sys.modules[kind.__module__]))
             if name in fields:
                 fields[name].type = annotations[name]
+
+
+def _steady_pickles(kind: Any) -> None:
+    """Gives a dataclass the same pickles with and without the compiler, whose own cannot be loaded into a
+    frozen class. They list the fields by position, so a new field goes last, and needs a default."""
+    if "__dataclass_fields__" not in vars(kind):
+        return
+    from dataclasses import MISSING, fields  # Slow to load, but the class has done that.
+
+    def get_state(self: Any) -> list[Any]:
+        return [getattr(self, field.name) for field in fields(self)]
+
+    def set_state(self: Any, state: list[Any] | dict[str, Any]) -> None:
+        names = [field.name for field in fields(self)]
+        given = state if isinstance(state, dict) else dict(zip(names, state, strict=False))
+        for field in fields(self):
+            default = field.default if field.default_factory is MISSING else field.default_factory()
+            object.__setattr__(self, field.name, given.get(field.name, default))
+
+    kind.__getstate__, kind.__setstate__ = get_state, set_state

@@ -7,18 +7,24 @@ from __future__ import annotations
 
 import sys
 from importlib import import_module
-from importlib.abc import Loader
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
-from typing import Final
+from typing import Any, Final, cast
 
 
-class _Alias(Loader):
+class _Alias:
+    """The loader of a former path."""
+
     def __init__(self, today: str) -> None:
         self._today: Final = today
 
+    def create_module(self, spec: ModuleSpec) -> None:
+        """Python makes a placeholder."""
+
     def exec_module(self, module: ModuleType) -> None:
-        sys.modules[module.__name__] = import_module(self._today)
+        today = sys.modules[module.__name__] = import_module(self._today)
+        # Other threads that wait for this import already have the placeholder.
+        vars(module).update({name: one for name, one in vars(today).items() if name != "__spec__"})
 
     def get_code(self, name: str) -> CodeType:
         """For ``python -m``."""
@@ -28,7 +34,20 @@ class _Alias(Loader):
 def find_spec(name: str) -> ModuleSpec | None:
     """How to import a former path; None if the name is none."""
     today = MOVED.get(name.removeprefix("quorate."))
-    return None if today is None else ModuleSpec(name, _Alias(f"quorate.{today}"))
+    return None if today is None else ModuleSpec(name, cast(Any, _Alias(f"quorate.{today}")))
+
+
+def register_loaded(finished: str) -> None:
+    """Gives the loaded modules their former paths, too, and so the module ``finished``, which is at its end.
+    Celery looks for the class of a stored exception only among loaded modules."""
+    for before, today in _PATHS:
+        module = sys.modules.get(today)
+        if module is None or before in sys.modules:
+            continue
+        package, _, name = before.rpartition(".")
+        is_whole = today == finished or not getattr(module.__spec__, "_initializing", False)
+        if is_whole and package in sys.modules:
+            sys.modules[before] = vars(sys.modules[package])[name] = module
 
 
 MOVED: Final = {
@@ -290,3 +309,4 @@ MOVED: Final = {
     "shards.etcd.weights": "shards.etcd.wire.weights",
     "shards.node.config": "shards.process.config",
 }
+_PATHS: Final = [(f"quorate.{before}", f"quorate.{today}") for before, today in MOVED.items()]

@@ -66,7 +66,7 @@ def pytest_collection_finish() -> None:
         return
     from quorate.primitives.wire import codec  # after pytest's own plugin of Quorate
 
-    place = Path(codec.__file__).parents[1]
+    place = Path(codec.__file__).parents[2]
     modules = [(name, getattr(module, "__file__", None)) for name, module in sys.modules.items()]
     foreign = [
         file for name, file in modules

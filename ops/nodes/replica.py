@@ -54,17 +54,6 @@ class ReplicaConfig:
     """Address of an HTTP port with health checks only, which is never encrypted. Default: none."""
     etcd: str | Sequence[str] = ()
     """Addresses for clients of etcd, ``HOST:PORT`` or ``HOST:PORT/NAMESPACE``. Default: none."""
-    etcd_max_txn_ops: int | None = None
-    """The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128."""
-    etcd_progress_interval: float | None = None
-    """Seconds between progress notices to idle watches of etcd's clients that ask for them. Default: 600."""
-    etcd_tls_min_version: TlsVersion | None = None
-    """The lowest version of TLS for clients of etcd: ``"1.2"``, or ``"1.3"`` (default)."""
-    etcd_compact_after: float | None = None
-    """Compact the revisions of etcd's key spaces that have been out of date for so many seconds. Default:
-    never. The same for every node."""
-    etcd_compact_revisions: int | None = None
-    """Instead: keep so many revisions before the latest, and compact the others."""
     advertise: str | None = None
     """Address that clients connect to. Default: ``listen``."""
     groups: int | None = None
@@ -90,8 +79,6 @@ class ReplicaConfig:
     """Client connections from one address at a time. Default: nine tenths of all that the node takes."""
     clients_per_user: int | None = None
     """The same for the connections with a certificate of one user."""
-    cache_mib: int | None = None
-    """Memory for the node's caches in MiB, for all groups together. Default: 96."""
     slow_ms: int | None = None
     """Calls that take this many milliseconds are logged: 500 by default; 0: none."""
     tracing: bool = False
@@ -100,6 +87,19 @@ class ReplicaConfig:
     log_level: logs.Level | None = None
     """Configures structlog for the whole process to log to standard error from this level on. None leaves
     structlog as it is; unless the program has configured it, only warnings and errors are logged."""
+    etcd_max_txn_ops: int | None = None
+    """The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128."""
+    etcd_progress_interval: float | None = None
+    """Seconds between progress notices to idle watches of etcd's clients that ask for them. Default: 600."""
+    etcd_tls_min_version: TlsVersion | None = None
+    """The lowest version of TLS for clients of etcd: ``"1.2"``, or ``"1.3"`` (default)."""
+    etcd_compact_after: float | None = None
+    """Compact the revisions of etcd's key spaces that have been out of date for so many seconds. Default:
+    never. The same for every node."""
+    etcd_compact_revisions: int | None = None
+    """Instead: keep so many revisions before the latest, and compact the others."""
+    cache_mib: int | None = None
+    """Memory for the node's caches in MiB, for all groups together. Default: 96."""
 
 
 class Replica:

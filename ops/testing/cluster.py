@@ -20,6 +20,7 @@ import anyio.to_thread
 
 from quorate.ops.testing.processes import NodeProcess, launcher
 from quorate.ops.testing.requests import Delete, Flags
+from quorate.primitives.public import publish
 from quorate.shards.process.config import StartError
 
 if TYPE_CHECKING:
@@ -372,3 +373,6 @@ def cluster(
     if replicas is not None:
         options["replicas"] = replicas
     return Cluster(nodes, options, None if directory is None else Path(directory))
+
+
+publish(Cluster, Completion, Node, module="quorate.testing")

@@ -15,6 +15,7 @@ from quorate.primitives.host.applier import Applied, Applier
 from quorate.primitives.host.catalog import CatalogOp, create_arguments, decode_found
 from quorate.primitives.host.history import read_event
 from quorate.primitives.host.layout import TARGET
+from quorate.primitives.public import publish
 from quorate.primitives.registry import machines
 from quorate.primitives.types.machine.machine import MachineMachine, Op, QueryOp
 from quorate.primitives.types.machine.machine_base import StateMachine
@@ -262,3 +263,6 @@ def machine(kind: type[StateMachine]) -> TestedMachine:
     call with more than 100,000 steps is stopped.
     """
     return TestedMachine(kind)
+
+
+publish(Caller, TestedMachine, module="quorate.testing")

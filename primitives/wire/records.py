@@ -78,7 +78,7 @@ class SessionOp:
     Older releases do not know this operation and answer BAD_REQUEST, too. Keep that answer."""
     JOIN: Final = 3
     """``[incarnation]``, with sequence 0: the command's registration takes over the client's row in a slot
-    that has moved, or begins one. See ``host/joining.py``."""
+    that has moved, or begins one. See ``host/moving/joining.py``."""
     ATTEND: Final = 4
     """``[]``: the reply, UNKNOWN_PRIMITIVE, is deferred until the deletion of the command's partition begins.
     From level 8 on, like the next one."""

@@ -34,11 +34,6 @@ PRIMITIVES_ASKED: Final = 4096
 """Likewise primitives: a request has at most 64 KiB."""
 CHANGE: Final = 0.05
 """How much is used is recorded again when it has changed by this part of the quota."""
-SIZED: Final = frozenset((
-    "counter_map", "etcd", "kv", "list", "log", "map", "multimap", "queue", "set", "sorted_map", "sorted_set",
-    "tree", "work_queue",
-))
-"""Types that have entries. Primitives of all others count as one key, except those of ``FREE``."""
 FREE: Final = frozenset(machine.NAME for machine in machines().values() if machine.IDLE_MS)
 """Types that the cluster removes when they are idle."""
 
@@ -97,7 +92,8 @@ class QuotaMeter:
             id = PrimitiveId(slot_of_name(salt, namespace, found.name), Revision(found.created))
             primitives.append(_Primitive(id, found.partitions))
             if Kind.KEYS in quota and found.type not in FREE:
-                keys += await getattr(client, found.type)(found.name).size() if found.type in SIZED else 1
+                handle = getattr(client, found.type)(found.name)
+                keys += await handle.size() if hasattr(handle, "size") else 1
         used = {Kind.KEYS: keys} if Kind.KEYS in quota else {}
         if quota.keys() - used.keys():
             used |= await self._ask(client, primitives, stored=Kind.BYTES in quota)

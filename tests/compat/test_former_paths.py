@@ -22,7 +22,8 @@ from tests.helpers.waiting import GUARD_S
 CLASSES = {name: kind for name in quorate.__all__ if isinstance(kind := getattr(quorate, name), type)}
 OBJECTS = (
     "[quorate.Event('put', 'k', 1), quorate.Stale(2), quorate.EtcdPut(b'k', b'v'), quorate.Put('k', 1),"
-    " quorate.QueueFull('full'), quorate.SessionLost('lost')]"
+    " quorate.QueueFull('full'), quorate.SessionLost('lost'), quorate.Tls(ca='ca.pem'),"
+    " quorate.Position(bytes(16), (1, 2), (3,))]"
 )
 
 
@@ -76,6 +77,25 @@ def test_pickles_pass_between_the_last_release_and_today(former):
     classes, objects = pickle.loads(data)
     assert classes.items() <= CLASSES.items()
     assert repr(objects) == repr(eval(OBJECTS))
+
+
+def test_a_class_with_new_fields_reads_the_pickles_of_the_last_release(former):
+    made = "quorate.ReplicaConfig(name='n1', data='d', listen='127.0.0.1:1', groups=4, slow_ms=7)"
+    data = run(former, "-c", f"import pickle, quorate, sys; pickle.dump({made}, sys.stdout.buffer)")
+    assert pickle.loads(data) == eval(made)
+
+
+def test_threads_import_a_former_path_at_once(tmp_path):
+    program = (
+        "import concurrent.futures as f, quorate\n"
+        "print(len([*f.ThreadPoolExecutor(8).map(exec, ['from quorate.primitives.map import Entry'] * 8)]))"
+    )
+    assert run(tmp_path, "-c", program) == b"8\n"
+
+
+def test_the_former_module_of_a_loaded_error_is_loaded_too(tmp_path):
+    code = "import quorate as q, sys; print(q.QueueFull is sys.modules['quorate.primitives.queue'].QueueFull)"
+    assert run(tmp_path, "-c", code) == b"True\n"
 
 
 def test_a_former_path_runs_as_a_program(tmp_path):

@@ -42,7 +42,7 @@ def versions() -> dict[str, str | None]:
         "python_build": optimization(),
         "system": platform.platform(),
         **{name: _version(name) for name in _PACKAGES},
-        "directory": str(file.parents[1]),
+        "directory": str(file.parents[2]),
     }
 
 

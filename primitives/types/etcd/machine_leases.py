@@ -131,7 +131,7 @@ def renew(ctx: Context, number: int) -> int:
 
 
 def revoke(ctx: Context, number: int) -> bytes | None:
-    """Ends the lease. Returns what ``kv_leases.revoked`` does, or None if it had ended."""
+    """Ends the lease. Returns what ``kv.machine_leases.revoked`` does, or None if it had ended."""
     lease = _ID.pack(number)
     found = _find(ctx, lease)
     if found is None:

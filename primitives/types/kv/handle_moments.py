@@ -27,8 +27,8 @@ _BEHIND: Final = b"\x00"
 async def completed(
     port: ClientPort, ref: Reference, args: list[Any], body: bytes, answer: Answer
 ) -> tuple[bool, list[bytes]]:
-    """Like ``kv_steps.results_of``, with each range up to its limit. Raises OutcomeUnknown if it cannot be
-    read: the caller must not repeat the transaction."""
+    """Like ``handle_steps.results_of``, with each range up to its limit. Raises OutcomeUnknown if it cannot
+    be read: the caller must not repeat the transaction."""
     held, results = results_of(answer.result)
     for at, result in enumerate(results):
         if len(result) < 2 or not result[0]:  # It is no page that something follows.

@@ -143,7 +143,7 @@ class TransactionResult:
 
 
 Encoded = tuple[int, bytes, bytes, int, bytes]
-"""Kind, key, end, number and value of a step; see ``kv_machine.Step``."""
+"""Kind, key, end, number and value of a step; see ``machine.Step``."""
 _RELATIONS: Final = ("=", "!=", "<", ">")
 
 

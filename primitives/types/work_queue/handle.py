@@ -50,7 +50,7 @@ from quorate.primitives.wire.together import shown_name
 _BURST_MS: Final = 50
 """By default, the tasks of this time may start together. Timers are not exact, and would slow a high rate."""
 STATES: Final = ("ready", "delayed", "assigned", "dead")
-"""By number; see ``work_queue_tasks.TaskState``."""
+"""By number; see ``machine_tasks.TaskState``."""
 
 
 @dataclass(frozen=True, slots=True)

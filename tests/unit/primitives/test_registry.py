@@ -13,7 +13,6 @@ import pytest
 
 import quorate
 from quorate.bench.checker.kind import Kind
-from quorate.bench.workloads.catalog import workloads_of
 from quorate.ops.cli.app import build
 from quorate.ops.cli.program import App
 from quorate.primitives.handles.handle import Handle
@@ -30,7 +29,7 @@ def find(module: str, name: str) -> object | None:
     try:
         return getattr(import_module(module), name, None)
     except ModuleNotFoundError as error:
-        if error.name and module.startswith(error.name):
+        if error.name and (module.startswith(error.name) or ".primitives.types." in error.name):
             return None
         raise
 
@@ -60,6 +59,9 @@ def missing(found: PrimitiveType) -> Iterator[str]:
             yield f"TYPE and NAME of {cls}Machine: in class {cls} in {folder}/handle.py"
         if not handle.__doc__:
             yield f"a docstring for users: of class {cls} in {folder}/handle.py"
+        for one in vars(import_module(found.module)).values():
+            if isinstance(one, type) and one.__module__ == "quorate" and one.__name__ not in quorate.__all__:
+                yield f"the published class {one.__name__}: in exports= of its line in the registry"
     for exported in (cls, *found.exports):
         line = f"from {found.module} import {exported} as {exported}"
         if line not in text("quorate/_names_generated.py"):
@@ -76,7 +78,8 @@ def missing(found: PrimitiveType) -> Iterator[str]:
         yield f"the command group: app in ops/commands/data/types/{commands}.py"
     elif found.commands not in build():
         yield f"the command group's entry: in ops/cli/app.py, which should find {commands}.py itself"
-    if find_spec(f"quorate.bench.workloads.{name}") is None or not list(workloads_of(name)):
+    workloads_of = find("quorate.bench.workloads.catalog", "workloads_of")  # It loads all state machines.
+    if find_spec(f"quorate.bench.workloads.{name}") is None or (workloads_of and not [*workloads_of(name)]):
         yield f"the workload: a subclass of Workload in bench/workloads/{name}.py"
     if not isinstance(find(f"quorate.bench.checker.models.{name}", "KIND"), Kind):
         yield f"the checker's model: KIND in bench/checker/models/{name}.py"
