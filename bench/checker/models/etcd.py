@@ -1,7 +1,6 @@
-"""The models of an etcd key space: of one entry, for histories, and of the whole space with all its
-revisions.
+"""The models of an etcd key space: of one entry, and of the whole space with all its revisions.
 
-Histories have the calls about single keys. Workloads and tests compare transactions with :class:`Space`.
+Long histories have calls about single keys. Short ones, workloads and tests use :class:`Space`.
 """
 
 from __future__ import annotations
@@ -12,7 +11,9 @@ from typing import Any, Final, NamedTuple
 from quorate.bench.checker.calls import Call
 from quorate.bench.checker.cells import CellModel, entry, replace
 from quorate.bench.checker.kind import Kind, Shape
-from quorate.bench.checker.moves import Effect
+from quorate.bench.checker.models.kv import LEASES_AND_HISTORY, lease_info
+from quorate.bench.checker.moves import BadResult, Effect, State, freeze
+from quorate.bench.checker.plain import ANY, REFUSED, PlainModel
 from quorate.primitives.types.etcd.wire import (
     EtcdCheck,
     EtcdDelete,
@@ -43,21 +44,6 @@ class EntryModel(CellModel):
         if call.op == "replace":
             return replace(call, call.args[1], call.args[2], absent_is=0)
         return entry(call, call.args[1:])
-
-
-KIND: Final = Kind(
-    name="etcd",
-    operations={
-        "get": Shape(1, 1, True),
-        "put": Shape(2, 2),
-        "put_if_absent": Shape(2, 2),
-        "replace": Shape(3, 3),
-        "remove": Shape(1, 2),
-    },
-    model=lambda calls: EntryModel(),
-    key_model=EntryModel,
-    revisions=frozenset({"put"}),
-)
 
 
 class _Chosen(NamedTuple):
@@ -214,3 +200,99 @@ def _read(entries: Entries, asked: EtcdRange) -> EtcdPage:
         found = [one._replace(value=b"") for one in found]
     shown = found[: asked.limit] if asked.limit and asked.range_end else found
     return EtcdPage(tuple(shown), len(there), True, shown[-1].key if len(shown) < len(found) else b"")
+
+
+# --- Histories of the whole space ---------------------------------------------------------------------
+
+_STEPS: Final = {frozenset(step._fields): step for step in (EtcdCheck, EtcdPut, EtcdDelete, EtcdRange)}
+_SHOWN_MAX: Final = 8
+
+
+class _SpaceModel(PlainModel):
+    def show(self, state: State) -> str:
+        past = dict(state[0]).get("past", ((),))
+        return f"at revision {len(past)} with {len(past[-1])} entries: {sorted(past[-1])[:_SHOWN_MAX]}"
+
+
+def _execute(held: dict[str, Any], call: Call) -> Any:
+    """Executes a call on a key space that was new when the history began, and whose leases outlast it."""
+    past, ttls = held.get("past", (frozenset(),)), dict(held.get("leases", ()))
+    space = Space(past[-1], len(past))
+    space.oldest, space.leases = held.get("oldest", 0), set(ttls)
+    try:
+        is_query = call.op in _PLAIN and _PLAIN[call.op].is_query
+        result = _query(space, ttls, past, call) if is_query else _command(space, ttls, call)
+    except Refused as refused:
+        return "compacted" if refused.text == Refusal.COMPACTED else "refused"
+    except (KeyError, TypeError, AttributeError) as error:
+        raise BadResult(call, "the plain model does not know these checks or steps") from error
+    if space.revision > len(past):
+        past = (*past, frozenset(space.entries.values()))
+    held.update(past=past, oldest=space.oldest, leases=frozenset(ttls.items()))
+    return result
+
+
+def _command(space: Space, ttls: dict[int, int], call: Call) -> Any:
+    match call.op, call.args:
+        case "transact", parts:
+            steps: list[Any] = [tuple(_STEPS[frozenset(one)](**one) for one in part) for part in parts]
+            outcome = space.transact(EtcdTransaction(*steps))
+            return {"revision": space.revision, **outcome._asdict()}
+        case "compact", [int(revision)]:
+            space.compact(revision)
+            return None
+        case "grant", [int(ttl), int(lease)] if lease:
+            ttls.setdefault(lease, ttl)
+            return "refused" if lease in space.leases else lease
+        case "renew", [int(lease)]:
+            return lease in ttls
+        case "revoke", [int(lease)]:
+            if lease in ttls:
+                space.revoke(lease)
+            return ttls.pop(lease, None) is not None
+    raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+
+
+def _query(space: Space, ttls: dict[int, int], past: tuple[frozenset[EtcdEntry], ...], call: Call) -> Any:
+    match call.op, call.args:
+        case "history", _:
+            return {"oldest": space.oldest, "latest": space.revision}
+        case "leases", _:
+            return sorted(ttls)
+        case "lease", [int(lease)]:
+            return lease_info(call, ttls.get(lease))
+        case "lease_keys", [int(lease)]:
+            return sorted(one.key for one in past[-1] if one.lease == lease)
+        case "range" | "size" | "change", [int() | None as given]:
+            revision = given or space.revision
+            if not space.oldest <= revision <= space.revision:
+                return "compacted" if revision < space.oldest else "refused"
+            then = past[revision - 1]
+            if call.op != "change":
+                return len(then) if call.op == "size" else sorted(then)
+            puts = [freeze([revision, one.key, one]) for one in then if one.mod_revision == revision]
+            return ANY if freeze(call.result) in puts else REFUSED
+    raise BadResult(call, "its argument must be an integer")
+
+
+_PLAIN: Final = {
+    **LEASES_AND_HISTORY, "grant": Shape(2, 2), "transact": Shape(2, 3), "range": Shape(1, 1, True),
+    "size": Shape(1, 1, True), "change": Shape(1, 1, True),
+}
+
+KIND: Final = Kind(
+    name="etcd",
+    operations={
+        "get": Shape(1, 1, True),
+        "put": Shape(2, 2),
+        "put_if_absent": Shape(2, 2),
+        "replace": Shape(3, 3),
+        "remove": Shape(1, 2),
+        **_PLAIN,
+    },
+    model=lambda calls: EntryModel(),
+    key_model=EntryModel,
+    revisions=frozenset({"put"}),
+    plain=frozenset(_PLAIN),
+    plain_model=_SpaceModel(_execute),
+)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
@@ -17,11 +18,13 @@ from quorate.bench.checker.moves import (
     State,
     States,
     freeze,
+    frozen_list,
     looks,
     number,
     revision,
     truth,
 )
+from quorate.bench.checker.plain import ANY, REFUSED, PlainModel
 from quorate.primitives.handles.ranges import Bounds
 from quorate.primitives.types.kv.handle import AnyStep, Check, Get, Put, Remove
 from quorate.primitives.wire.codec import encode_key
@@ -334,6 +337,92 @@ def _place(call: Call, key: Any) -> bytes:
         raise BadResult(call, str(error)) from None
 
 
+# --- Leases and compaction ----------------------------------------------------------------------------
+
+
+def lease_info(call: Call, ttl: int | None) -> Any:
+    """A plain model's answer to ``lease``. ``ttl`` None: the lease has ended."""
+    if ttl is None:
+        return None
+    match call.result:
+        case {"left": int() | float() as left} if 0 < left <= ttl == call.result.get("ttl"):
+            return ANY
+    return REFUSED
+
+
+def _execute(held: dict[str, Any], call: Call) -> Any:
+    """Executes a call on a key space whose leases and kept revisions outlast the history.
+
+    An entry is (encoded key, frozen key and value, lease). ``held`` also has the entries after each put."""
+    entries, oldest, last = held.get("entries", ()), held.get("oldest", 0), held.get("last", 0)
+    match call.op, call.args:
+        case "put_leased", [_, _, lease] if f"lease {lease}" not in held:
+            return "refused"
+        case "put" | "put_leased", [key, value, *leased]:
+            new = (_place(call, key), freeze([key, value]), number(call, [*leased, 0][0], "the lease"))
+            held["entries"] = tuple(sorted([new, *(one for one in entries if one[0] != new[0])]))
+            return _made(held, call, "revision", held["entries"])
+        case ("listed", []) | ("items", [None]):
+            return [json.loads(item) for _, item, _ in entries]
+        case "items", [int(at)]:
+            if at < oldest:
+                return "compacted"
+            then = held.get(f"revision {at}")
+            return ANY if then is None else [json.loads(item) for _, item, _ in then]
+        case "compact", [int(at)]:
+            held["oldest"] = max(oldest, at)
+            return None
+        case "keep_history", [int() | float() | None as seconds]:
+            held["seconds"] = seconds and float(seconds)
+            return None
+        case "history", _:
+            latest = call.result.get("latest") if isinstance(call.result, dict) else None
+            latest = max(last, number(call, latest, "the latest revision"))
+            return {"oldest": oldest, "latest": latest, "seconds": held.get("seconds")}
+    return _execute_on_leases(held, call)
+
+
+def _execute_on_leases(held: dict[str, Any], call: Call) -> Any:
+    entries, unnamed = held.get("entries", ()), held.get("unnamed", 0)
+    match call.op, call.args:
+        case "grant", [int(ttl)]:
+            held["unnamed"] = unnamed + call.is_unknown
+            return _made(held, call, "lease", ttl)
+        case "renew", [lease]:
+            return f"lease {lease}" in held
+        case "lease", [lease]:
+            return lease_info(call, held.get(f"lease {lease}"))
+        case "lease_keys", [lease]:
+            return [json.loads(item)[0] for _, item, of in entries if of == lease]
+        case "revoke", [lease]:
+            held["entries"] = tuple(one for one in entries if one[2] != lease)
+            return held.pop(f"lease {lease}", None) is not None
+        case "leases", _:
+            named = {name.removeprefix("lease ") for name in held if name.startswith("lease ")}
+            shown = frozen_list(call, call.result)
+            return ANY if named.issubset(shown) and len(shown) == len(named) + unnamed else REFUSED
+    raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+
+
+def _made(held: dict[str, Any], call: Call, what: str, content: Any) -> Any:
+    """Notes ``content`` under the revision that the call returned. A lease's number is a revision, too."""
+    if not call.is_unknown:
+        if type(call.result) is not int or call.result <= held.get("last", 0):
+            return REFUSED
+        held["last"], held[f"{what} {call.result}"] = call.result, content
+    return ANY
+
+
+LEASES_AND_HISTORY: Final = {
+    "renew": Shape(1, 1), "revoke": Shape(1, 1), "lease": Shape(1, 1, True), "leases": Shape(0, 0, True),
+    "lease_keys": Shape(1, 1, True), "compact": Shape(1, 1), "history": Shape(0, 0, True),
+}
+"""Operations of the plain models of both kinds of key spaces."""
+_PLAIN: Final = {
+    **LEASES_AND_HISTORY, "grant": Shape(1, 1), "put_leased": Shape(3, 3), "keep_history": Shape(1, 1),
+    "items": Shape(1, 1, True), "listed": Shape(0, 0, True),
+}
+
 KIND: Final = Kind(
     name="kv",
     operations={
@@ -346,7 +435,10 @@ KIND: Final = Kind(
         "remove": Shape(1, 2),
         "transact": Shape(2, 3),
         "clear": Shape(0, 0),
+        **_PLAIN,
     },
     model=lambda calls: KvModel(),
     revisions=frozenset({"put"}),
+    plain=frozenset(_PLAIN),
+    plain_model=PlainModel(_execute),
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any, Final
 
 from quorate.bench.checker.calls import Call
@@ -56,13 +57,18 @@ def _index(call: Call) -> Any:
 
 
 def _execute(held: dict[str, Any], call: Call) -> Any:
-    """Executes a call on the bounds of a log and the positions of its consumers."""
-    first, end = held.get("first", 0), held.get("end", 0)
+    """Executes a call on the entries of a log and the positions of its consumers."""
+    values = held.setdefault("values", ())
+    first, end = held.setdefault("first", 0), len(values)
     saved = dict(held.get("saved", ()))
     result: Any = ANY
     match call.op, call.args:
-        case "append", _:
-            held["end"], result = end + 1, end
+        case "append", [value]:
+            held["values"], result = (*values, freeze(value)), end
+        case "retain", [entries]:
+            held["most"] = None if entries is None else number(call, entries, "the limit")
+        case "listed", _:
+            result = [[index, json.loads(values[index])] for index in range(first, end)]
         case "trim", [before]:
             held["first"] = max(first, min(end, number(call, before, "the index")))
         case "size", _:
@@ -78,13 +84,16 @@ def _execute(held: dict[str, Any], call: Call) -> Any:
             result = ANY if sorted(frozen_list(call, call.result)) == pairs else REFUSED
         case _:
             raise BadResult(call, "the plain model, which other calls on this object need, does not know it")
+    if held.get("most"):
+        held["first"] = max(held["first"], len(held["values"]) - held["most"])
     held["saved"] = tuple(sorted(saved.items()))
     return result
 
 
 _PLAIN: Final = {
     "trim": Shape(1, 1), "size": Shape(0, 0, True), "save": Shape(2, 2), "saved": Shape(1, 1, True),
-    "forget": Shape(1, 1), "consumers": Shape(0, 0, True),
+    "forget": Shape(1, 1), "consumers": Shape(0, 0, True), "retain": Shape(1, 1),
+    "listed": Shape(0, 0, True),
 }
 
 KIND: Final = Kind(

@@ -36,7 +36,7 @@ class TreeModel(Model):
             return looks(lambda state: len(state[0]) == size)
         if call.op == "clear":
             return Effect(revised(lambda nodes: (), revision(call)), lazy=False)
-        if call.op == "nodes":
+        if call.op in ("nodes", "listed"):
             return lists(call, lambda nodes: (f"[{freeze(path)},{value}]" for path, value in nodes))
         path = call.args[0]
         if not isinstance(path, str):
@@ -120,6 +120,7 @@ KIND: Final = Kind(
         "clear": Shape(0, 0),
         "children": Shape(1, 1, True),
         "nodes": Shape(0, 0, True),
+        "listed": Shape(0, 0, True),
     },
     model=lambda calls: TreeModel(),
     revisions=frozenset({"set", "put"}),
