@@ -100,7 +100,8 @@ def test_seeds_draw_every_workload_and_every_fault() -> None:
     settings = [Setting.draw(number) for number in range(400)]
     for setting in settings:
         setting.check()
-    assert {name for setting in settings for name in setting.workloads} == set(WORKLOADS) - {"sweep"}
+    drawn = {name for name, workload in WORKLOADS.items() if workload.IS_DRAWN}
+    assert {name for setting in settings for name in setting.workloads} == drawn
     assert {name for setting in settings for name in setting.faults} == set(KINDS)
     assert {setting.nodes for setting in settings} == {3, 5}
     assert repeat_command(7, Setting.draw(7)) == "quorate simulate --seed 7"

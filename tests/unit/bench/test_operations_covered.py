@@ -44,15 +44,17 @@ GAPS: Final = {
     "sorted_set": "APPEND NUMBER PAGE",
     "barrier": "ENTER LEAVE QUIT WAIT",
     "id_generator": "LAST",
-    "log": "PAGE RETAIN",
-    "tree": "PAGE",
-    "kv": "COMPACT GRANT KEEP LEASE LEASES LEASE_KEYS OLDEST PAGE RANGE RENEW REVOKE",
-    "etcd": (
-        "ALARM ALARMS AT AT_KEPT COMPACT COUNT COUNT_KEPT GRANT HOLD LEASE LEASES LEASE_KEYS RANGE_KEPT"
-        " READ READ_LARGE RENEW REVOKE STATE TRANSACT_LARGE"
-    ),
 }
 """Operations that no recorded call sends yet. Add none: give a new operation a workload and a model."""
+EXEMPT: Final = {
+    "etcd ALARM": "only the port for etcd sends it, for Maintenance.Alarm",
+    "etcd ALARMS": "only the port for etcd sends it, for alarms and health checks",
+    "etcd AT_KEPT": "only the port for etcd sends it, for watches",
+    "etcd READ": "only the port for etcd sends it; Etcd.transact always sends a command",
+    "etcd READ_LARGE": "only the port for etcd sends it, like READ",
+    "etcd HOLD": "it changes no result; it only keeps a slow read from failing, which any call may do",
+}
+"""Operations that no public Python call sends, or that no history can show."""
 _RECORDED_AS: Final[ContextVar[str | None]] = ContextVar("recorded_as", default=None)
 """The kind of the recorded call that the task is in."""
 
@@ -146,7 +148,7 @@ def test_each_operation_has_a_workload_and_a_model() -> None:
             scheduling.seed(0)  # Which operations are sent must not depend on the seed of the test run.
             trio.run(_run, workload(), sent, clock=trio.testing.MockClock(autojump_threshold=0))
     found = {f"{one.name} {op}" for one in registry.TYPES for op in _unjudged(one.name, sent)}
-    known = {f"{name} {op}" for name, ops in GAPS.items() for op in ops.split()}
+    known = {f"{name} {op}" for name, ops in GAPS.items() for op in ops.split()} | EXEMPT.keys()
     assert found == known, (
         f"call in bench/workloads and judge in bench/checker/models: {sorted(found - known)};"
         f" remove from GAPS: {sorted(known - found)}"
