@@ -34,6 +34,8 @@ class Effect(NamedTuple):
     """Whether it can change the state, other than by revealing an unknown revision."""
     at_once: bool = False
     """Whether the search may place it as soon as it can, without losing any order."""
+    alike: bool = True
+    """Whether unknown calls with the same operation and arguments can stand for each other."""
 
 
 class Model(Protocol):

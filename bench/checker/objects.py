@@ -69,7 +69,8 @@ def _parts(kind: Kind, name: str, calls: list[Call], placed: list[Call]) -> Iter
 def problem(part: Part) -> Problem:
     """The search problem of a part. Raises BadResult."""
     moves = part.model.arrange([Move(call, part.model.effect(call)) for call in part.calls])
-    returned = [(at, move) for move in moves if (at := place(move.call)) is not None]
+    last = {move.call: move for move in moves}.values()  # A call that waits has a move for each stage.
+    returned = [(at, move) for move in last if (at := place(move.call)) is not None]
     in_order = [move for _, move in sorted(returned, key=lambda one: (one[0], one[1].start))]
     tighten(in_order or part.model.shown_order(moves))
     return split(part.model, moves)

@@ -30,7 +30,7 @@ Entries = tuple[tuple[bytes, str, str], ...]
 QUERIES: Final = {
     "first": Shape(0, 0, True), "last": Shape(0, 0, True), "floor": Shape(1, 1, True),
     "ceiling": Shape(1, 1, True), "lower": Shape(1, 1, True), "higher": Shape(1, 1, True),
-    "contains": Shape(1, 1, True), "size": Shape(0, 0, True),
+    "contains": Shape(1, 1, True), "size": Shape(0, 0, True), "listed": Shape(0, 0, True),
 }
 CHANGES: Final = {
     "pop_first": Shape(0, 0), "pop_last": Shape(0, 0), "remove": Shape(1, 1), "clear": Shape(0, 0),
@@ -42,7 +42,8 @@ class OrderModel(Model):
 
     initial: State = ((), 0)
 
-    def __init__(self, *, has_values: bool) -> None:
+    def __init__(self, calls: list[Call], *, has_values: bool) -> None:
+        self._appends: Final = [call for call in calls if call.op == "append" and call.outcome == "ok"]
         self._has_values: Final = has_values
 
     def effect(self, call: Call) -> Effect:
@@ -50,6 +51,11 @@ class OrderModel(Model):
             case "size":
                 size = number(call, call.result)
                 return looks(lambda state: len(state[0]) == size)
+            case "listed":
+                listed = frozen_list(call, call.result)
+                return looks(lambda state: tuple(map(self._shown, state[0])) == listed)
+            case "append":
+                return self._append(call)
             case "retain_all":
                 kept = frozen_list(call, call.args[0], "the elements")
                 return thins(call, lambda entry: entry[1] in kept)
@@ -78,6 +84,21 @@ class OrderModel(Model):
             return Effect(add)
         remove = revised(lambda held: _without(held, key) if _value(held, key) else None, revision(call))
         return Effect(remove)
+
+    def _append(self, call: Call) -> Effect:
+        """Its key is new, and higher than those of the prefix that were returned before it began."""
+        if call.is_unknown:  # No caller has its key.
+            return looks(lambda state: True)
+        prefix, key = call.args[0], call.result
+        if not isinstance(prefix, str) or not isinstance(key, str):
+            raise BadResult(call, "its prefix and its result must be texts")
+        others = (one for one in self._appends if one.args[0] == prefix and one.line < call.line)
+        if not key.startswith(prefix) or any(
+            one.result == key or ((one.end_line or 0) < call.line and str(one.result) > key) for one in others
+        ):
+            return looks(lambda state: False)
+        new = (encode_key(key), freeze(key), freeze(call.args[1] if self._has_values else True))
+        return Effect(revised(lambda entries: _with(entries, new), None))
 
     def _pop(self, call: Call) -> Effect:
         end = 0 if call.op == "pop_first" else -1

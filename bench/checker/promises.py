@@ -65,7 +65,8 @@ def check_promises(calls: Sequence[Call]) -> Iterator[Promises]:
             objects.setdefault((call.kind, call.name), []).append(call)
     for (kind, name), of_object in objects.items():
         judged = sum(call.op == "expire" and "until_us" in call.extra for call in of_object)
-        if judged:
+        # A deposed leader loses the time that it was promised.
+        if judged and not any(call.op in ("anoint", "demote", "evict") for call in of_object):
             yield _judge(Promises(f"{kind} {name}", judged), of_object)
 
 

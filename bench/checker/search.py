@@ -56,7 +56,8 @@ class _Unknowns:
     def __init__(self, mays: Sequence[Move]) -> None:
         groups: dict[object, list[Move]] = {}
         for move in sorted(mays, key=lambda move: move.start):
-            groups.setdefault((move.call.op, freeze(move.call.args)), []).append(move)
+            group = (move.call.op, freeze(move.call.args)) if move.effect.alike else move.call.line
+            groups.setdefault(group, []).append(move)
         classes: list[_Class] = []
         low = 0
         for moves in groups.values():

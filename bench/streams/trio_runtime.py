@@ -29,6 +29,8 @@ class TrioRuntime:
     """See :class:`~quorate.bench.workloads.runtime.Runtime`. All callers must be in one process, whose
     monotonic clock is their common time. Without ``has_limits`` calls take as long as they need."""
 
+    has_blocks = True
+
     def __init__(self, random: Random, *, has_limits: bool = True) -> None:
         self.random: Final = random
         self._has_limits: Final = has_limits

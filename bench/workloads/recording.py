@@ -71,7 +71,7 @@ class RecordingClient(Openers):
         self._recorder: Final = recorder
         self._client: Final = client
         self._names: Final = frozenset(names)
-        self._granted: Final = granted
+        self.granted: Final = granted
         self._free: list[str] = []
         """Names of processes that have no call open."""
         self._made = 0
@@ -117,7 +117,7 @@ class RecordingClient(Openers):
             return _RecordedTask(self, result, name)
         if isinstance(result, Held):
             self._recorder.ok(process, result.token)
-            self._granted(result, kind, name)
+            self.granted(result, kind, name)
             return _RecordedGrant(self, result, kind, name)
         if isinstance(result, TransactionResult):
             self._recorder.ok(process, result, position=result.revision)
@@ -295,7 +295,7 @@ class _RecordedTask:
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._task, name)
-        if name not in OPERATIONS["work_queue"]:
+        if name not in OPERATIONS["work_queue"] or name in BY_TYPE["work_queue"].plain:
             return method
 
         def call(*args: Any, **named: Any) -> Any:

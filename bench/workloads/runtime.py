@@ -16,6 +16,9 @@ class TimeLimit(Exception):
 class Runtime(Protocol):
     """Time, randomness and concurrency for one caller: simulated ones, or those of trio."""
 
+    has_blocks: bool
+    """Whether ``async with grant:`` works, which needs an event loop."""
+
     @property
     def random(self) -> Random:
         """The caller's own source of randomness."""

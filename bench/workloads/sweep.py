@@ -55,6 +55,10 @@ def _scripts(random: Random, n: int) -> list[tuple[str, list[tuple[Any, ...]]]]:
             ("forget", key), ("consumers",),
         ]),
         ("kv", [*whole, ("put", key, n), ("get", key)]),
+        ("id_generator", [("take", few + 1), ("last",)]),
+        ("value", [("set", n), ("set", -n), ("unset",), ("listed",)]),
+        ("sorted_map", [*whole, ("put", key, n), ("put", "c", n), ("listed",)]),
+        ("sorted_set", [*whole, ("add", key), ("add", "c"), ("listed",)]),
     ]
 
 
@@ -82,9 +86,11 @@ class SweepWorkload(Workload):
         # A recording client's own handles leave out most of these calls.
         handle = Openers.open(client, type_name, f"{self.name}/{number}", **options)
         for op, *args in runtime.random.sample(script, len(script)):
-            call = partial(_result, getattr(handle, op), args)
+            method = partial(_listed, handle) if op == "listed" else getattr(handle, op)
+            call = partial(result_of, method, args)
+            shown = "get" if (type_name, op) == ("value", "listed") else op
             if isinstance(client, RecordingClient):
-                call = partial(client.record, BY_TYPE[type_name].name, handle.name, op, args, call)
+                call = partial(client.record, BY_TYPE[type_name].name, handle.name, shown, args, call)
             try:
                 await attempt(runtime, runtime.random.choice(LIMITS_MS), call)
             except (IndexError, ValueError):
@@ -95,7 +101,19 @@ class SweepWorkload(Workload):
         """The scripts have read their objects already."""
 
 
-async def _result(method: Any, args: list[Any]) -> Any:
+async def _listed(handle: Any) -> Any:
+    """What a new watch lists first: a value, the items of a map, or the elements of a set."""
+    found = []
+    async with handle.watch(initial=True, progress=True) as events:
+        while (event := await anext(events)).kind != "progress":
+            if event.kind == "listed":
+                found.append(event)
+    if handle.NAME == "value":
+        return found[0].value if found else None
+    return [[one.key, one.value] if handle.NAME == "sorted_map" else one.key for one in found]
+
+
+async def result_of(method: Any, args: list[Any]) -> Any:
     """Calls a method, and returns its result as histories have it."""
     made = method(*args)
     if isinstance(made, AsyncIterable):

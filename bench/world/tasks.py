@@ -121,6 +121,8 @@ class Process(Protocol):
 class SimRuntime:
     """The :class:`~quorate.bench.workloads.runtime.Runtime` of one caller, under simulated time."""
 
+    has_blocks = False
+
     def __init__(self, heap: Heap, random: Random, process: Process) -> None:
         self._heap = heap
         self._process = process

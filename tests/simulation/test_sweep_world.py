@@ -1,4 +1,4 @@
-"""The workload ``sweep`` under faults. No seed draws it."""
+"""The workloads ``sweep`` and ``sweep_holds`` under faults. No seed draws them."""
 
 from __future__ import annotations
 
@@ -12,8 +12,9 @@ from tests.helpers.chance import TIMES
 
 @pytest.mark.long("seeds")
 @pytest.mark.parametrize("seed", range(3 * TIMES))
-def test_the_operations_of_the_sweep_are_linearizable_under_faults(seed: int) -> None:
+@pytest.mark.parametrize(("name", "op"), [("sweep", "add_once"), ("sweep_holds", "leadership")])
+def test_the_operations_of_the_sweep_are_linearizable_under_faults(name: str, op: str, seed: int) -> None:
     lines: list[str] = []
-    World(seed, Setting(workloads=("sweep",), fault_ms=4000), history=lines.append).run()
-    assert any('"add_once"' in line for line in lines)
+    World(seed, Setting(workloads=(name,), fault_ms=4000), history=lines.append).run()
+    assert any(f'"{op}"' in line for line in lines)
     assert search(lines)[1] is None

@@ -5,7 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.bench.checker.kind import Kind, Shape
-from quorate.bench.checker.models.lock import LockModel
+from quorate.bench.checker.models.lock import LineModel, LockModel
+
+_PLAIN: Final = {
+    **dict.fromkeys(("anoint", "promote", "demote", "evict", "attend"), Shape(1, 1)),
+    "leadership": Shape(0, 0, True),
+}
 
 KIND: Final = Kind(
     name="election",
@@ -14,7 +19,10 @@ KIND: Final = Kind(
         "resign": Shape(1, 1),
         "leader": Shape(0, 0, True),
         "expire": Shape(1, 1),
+        **_PLAIN,
     },
     model=LockModel,
     grants=frozenset({"campaign"}),
+    plain=frozenset(_PLAIN),
+    plain_model=LineModel(),
 )

@@ -3,11 +3,12 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from quorate.bench.checker.calls import Call
 from quorate.bench.checker.kind import Kind, Shape
 from quorate.bench.checker.moves import BadResult, Effect, Model, State, States, number
+from quorate.bench.checker.plain import PlainModel
 
 
 class IdGeneratorModel(Model):
@@ -30,8 +31,21 @@ class IdGeneratorModel(Model):
         return Effect(step)
 
 
+def _execute(held: dict[str, int], call: Call) -> Any:
+    """Executes a call on a generator all of whose blocks are in the history."""
+    last = held.get("last", 0)
+    if call.op == "last":
+        return last
+    held["last"] = last + number(call, call.args[0], "the count")
+    return range(last + 1, held["last"] + 1)
+
+
+_PLAIN: Final = {"last": Shape(0, 0, True)}
+
 KIND: Final = Kind(
     name="id_generator",
-    operations={"take": Shape(1, 1)},
+    operations={"take": Shape(1, 1), **_PLAIN},
     model=lambda calls: IdGeneratorModel(),
+    plain=frozenset(_PLAIN),
+    plain_model=PlainModel(_execute),
 )

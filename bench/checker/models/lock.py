@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any, Final
+from types import SimpleNamespace
+from typing import Any, ClassVar, Final
 
 from quorate.bench.checker.calls import Call
 from quorate.bench.checker.kind import Kind, Shape
 from quorate.bench.checker.moves import BadResult, Effect, Model, State, States, Step, number, truth
+from quorate.bench.checker.plain import ANY, REFUSED
+from quorate.bench.checker.staged import StagedModel, shown, token_of, unknown
 
 FREE: Final = (0, 0, False)
 _UNKNOWN: Final = 0
@@ -130,6 +133,76 @@ def _names_holder(token: int | None) -> Step:
     return step
 
 
+class LineModel(StagedModel):
+    """A holder and the calls that wait in line, each as [token, data]. Candidates have different data."""
+
+    EMPTY: ClassVar = {"holder": None, "line": [], "last": 0}
+    WAITS = ("acquire", "campaign")
+    HOLDS = (*WAITS, "attend")
+
+    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+        match call.op, args:
+            case "acquire" | "campaign", _:
+                me = [token_of(call), args[0] if args else None]
+                if not arrives:
+                    return self._serve(it, call, me)
+                it.line.append(me)
+                return ANY
+            case "release" | "resign" | "expire", [token]:
+                return self._end(it, token)
+            case "attend", [token]:
+                return True if it.holder and it.holder[0] == token else ANY
+            case "holder", _:
+                return it.holder and {"token": shown(it.holder[0])}
+            case "waiting", _:
+                return len(it.line)
+            case "leadership", _:
+                return {
+                    "leader": it.holder and {"data": it.holder[1]},
+                    "term": shown(it.holder[0]) if it.holder else 0,
+                    "candidates": [{"data": data} for _, data in it.line],
+                }
+            case "anoint" | "promote" | "demote" | "evict", [{"data": data}]:
+                return self._move(it, call.op, data)
+        raise unknown(call)
+
+    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        token = call.args[0] if call.op == "attend" else token_of(call)
+        it.line = [one for one in it.line if one[0] != token]
+        self._end(it, token)
+
+    def _serve(self, it: SimpleNamespace, call: Call, me: list[Any]) -> Any:
+        if not call.is_unknown and call.result is None:  # It was evicted.
+            return REFUSED if me in (it.holder, *it.line) else None
+        if it.holder is None and it.line[:1] == [me]:
+            it.holder = it.line.pop(0)
+        if it.holder != me or 0 <= me[0] <= it.last:
+            return REFUSED
+        it.last = max(it.last, me[0])
+        return ANY
+
+    def _end(self, it: SimpleNamespace, token: int) -> bool:
+        if it.holder is None or it.holder[0] != token:
+            return False
+        it.holder = None
+        return True
+
+    def _move(self, it: SimpleNamespace, op: str, data: Any) -> bool:
+        if it.holder and it.holder[1] == data:
+            return op in ("anoint", "promote") or self._end(it, it.holder[0])
+        found = next((one for one in it.line if one[1] == data), None)
+        if found is None:
+            return False
+        it.line.remove(found)
+        if op == "anoint":
+            it.holder = found
+        elif op != "evict":
+            it.line.insert(0 if op == "promote" else len(it.line), found)
+        return True
+
+
+_PLAIN: Final = {"waiting": Shape(0, 0, True)}
+
 KIND: Final = Kind(
     name="lock",
     operations={
@@ -138,7 +211,10 @@ KIND: Final = Kind(
         "release": Shape(1, 1),
         "holder": Shape(0, 0, True),
         "expire": Shape(1, 1),
+        **_PLAIN,
     },
     model=LockModel,
     grants=frozenset({"acquire", "try_acquire"}),
+    plain=frozenset(_PLAIN),
+    plain_model=LineModel(),
 )

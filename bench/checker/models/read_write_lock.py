@@ -32,6 +32,7 @@ KIND: Final = Kind(
         "try_write": Shape(0, 0),
         "downgrade": Shape(1, 1),
         "release": Shape(1, 1),
+        "holders": Shape(0, 0, True),
         "expire": Shape(1, 1),
     },
     model=ReadWriteModel,

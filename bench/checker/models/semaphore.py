@@ -61,6 +61,8 @@ class PermitsModel(Model):
             case "resize":
                 limit = number(call, call.args[0], "permits")
                 return Effect(lambda state: (state._replace(limit=limit),))
+            case "holders":
+                return Effect(_lists(call))
             case _:
                 return Effect(_shows(call))
 
@@ -142,6 +144,24 @@ def _shows(call: Call) -> Step:
     return lambda state: tuple(one for one in _endings(state) if max(0, one.limit - one.taken) == free)
 
 
+def _lists(call: Call) -> Step:
+    """The result has each known grant with its permits. Any others are loose ones."""
+    if not isinstance(call.result, list) or not all(isinstance(one, dict) for one in call.result):
+        raise BadResult(call, "its result must be an array of objects")
+
+    def step(state: State) -> States:
+        listed = [
+            (one.get("token"), state.limit if one.get("writes") else number(call, one.get("count", 1)))
+            for one in call.result
+        ]
+        if any(listed.count(grant) != 1 for grant in state.grants):
+            return ()
+        loose = tuple(sorted(one[1] for one in listed if one not in state.grants))
+        return tuple(one for one in _endings(state) if one.loose == loose)
+
+    return step
+
+
 def _semaphore(calls: Iterable[Call]) -> PermitsModel:
     listed = list(calls)
     created = (call.extra["permits"] for call in listed if "permits" in call.extra)
@@ -157,6 +177,7 @@ KIND: Final = Kind(
         "resize": Shape(1, 1),
         "available": Shape(0, 0, True),
         "counts": Shape(0, 0, True),
+        "holders": Shape(0, 0, True),
         "expire": Shape(1, 1),
     },
     model=_semaphore,

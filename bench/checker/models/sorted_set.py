@@ -9,6 +9,6 @@ from quorate.bench.checker.order import CHANGES, QUERIES, OrderModel
 
 KIND: Final = Kind(
     name="sorted_set",
-    operations={**QUERIES, **CHANGES, "add": Shape(1, 1), "retain_all": Shape(1, 1)},
-    model=lambda calls: OrderModel(has_values=False),
+    operations={**QUERIES, **CHANGES, "add": Shape(1, 1), "retain_all": Shape(1, 1), "append": Shape(1, 1)},
+    model=lambda calls: OrderModel(calls, has_values=False),
 )

@@ -1,12 +1,14 @@
-"""The model of a work queue: each task by itself."""
+"""The models of a work queue: each task by itself, or all of them together."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from types import SimpleNamespace
+from typing import Any, ClassVar, Final
 
 from quorate.bench.checker.calls import Call
 from quorate.bench.checker.kind import Kind, Shape
 from quorate.bench.checker.moves import BadResult, Effect, Model, State, States, number, truth
+from quorate.bench.checker.staged import StagedModel, token_of, unknown
 
 NEW: Final = "new"
 WAITING: Final = "waiting"
@@ -62,17 +64,123 @@ def _task(call: Call) -> Any:
     return number(call, call.result.get("id"), "the id")
 
 
+class WholeQueueModel(StagedModel):
+    """All tasks of a queue at which no worker waits. Delays and time limits outlast the history."""
+
+    EMPTY: ClassVar = {"tasks": [], "submitted": 0, "completed": 0, "running": None}
+    HOLDS = ("try_take", "fail", "complete_many")
+
+    def execute(self, it: SimpleNamespace, call: Call, args: list[Any], arrives: bool) -> Any:
+        match call.op, args:
+            case "submit_many", [list(values), int(priority), delay, _]:
+                ids = [it.submitted + 1 + at for at in range(len(values))]
+                new = {"priority": priority, "state": "delayed" if delay else "ready", "token": None}
+                it.tasks += [{"id": id, "value": value, **new} for id, value in zip(ids, values, strict=True)]
+                it.submitted += len(ids)
+                return ids
+            case "try_take", _:
+                ready = _having(it, state="ready")
+                if not ready or (it.running is not None and len(_having(it, state=ASSIGNED)) >= it.running):
+                    return None
+                task = max(ready, key=lambda one: one["priority"])
+                task.update(state=ASSIGNED, token=token_of(call))
+                return {"id": task["id"], "value": task["value"]}
+            case "fail" | "release", [id, token, *delay]:
+                state = "dead" if delay == [None] else "delayed" if any(delay) else "ready"
+                return _become(_having(it, id=id, token=token), state)
+            case "expire", [token]:
+                return _become(_having(it, token=token), "ready")
+            case "retry", [id]:
+                return any(_become(_having(it, id=id, state=one), "ready") for one in ("dead", "delayed"))
+            case "complete_many", _:
+                done = [bool(_remove(it, id=id, token=token)) for id, token in _pairs(call)]
+                it.completed += sum(done)
+                return done
+            case "remove", [id]:
+                return bool(_remove(it, id=id))
+            case "clear", [True]:
+                return _remove(it, state="ready") + _remove(it, state="delayed")
+            case "clear", _:
+                it.tasks = []
+                return None
+            case "set_limits", [int() | None as running]:
+                it.running = running
+                return None
+        return self._read(it, call)
+
+    def _read(self, it: SimpleNamespace, call: Call) -> Any:
+        match call.op, call.args:
+            case "extend", [id, token, _]:
+                return bool(_having(it, id=id, token=token))
+            case "get", [id]:
+                return next(map(_listed, _having(it, id=id)), None)
+            case "tasks", _:
+                return [*map(_listed, it.tasks)]
+            case "dead_letters", _:
+                return [*map(_listed, _having(it, state="dead"))]
+            case "limits", _:
+                return {"running": it.running}
+            case "stats", _:
+                counts = {one: len(_having(it, state=one)) for one in ("ready", "delayed", ASSIGNED, "dead")}
+                return {**counts, "submitted": it.submitted, "completed": it.completed}
+        raise unknown(call)
+
+    def abandon(self, it: SimpleNamespace, call: Call, is_lost: bool) -> None:
+        if call.op == "complete_many":
+            tokens = [token for _, token in _pairs(call)]
+        else:
+            tokens = call.args[1:2] or [token_of(call)]
+        _become([task for task in it.tasks if task["token"] in tokens], "ready")
+
+
+def _having(it: SimpleNamespace, **fields: Any) -> list[dict[str, Any]]:
+    return [task for task in it.tasks if fields.items() <= task.items()]
+
+
+def _become(tasks: list[dict[str, Any]], state: str) -> bool:
+    for task in tasks:
+        task.update(state=state, token=None)
+    return bool(tasks)
+
+
+def _remove(it: SimpleNamespace, **fields: Any) -> int:
+    found = _having(it, **fields)
+    it.tasks = [task for task in it.tasks if task not in found]
+    return len(found)
+
+
+def _listed(task: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in task.items() if name != "token"}
+
+
+def _pairs(call: Call) -> list[Any]:
+    pairs = call.args[0]
+    if not isinstance(pairs, list) or not all(isinstance(one, list) and len(one) == 2 for one in pairs):
+        raise BadResult(call, "it needs an array with the id and token of each task")
+    return pairs
+
+
+_PLAIN: Final = {
+    **dict.fromkeys(("tasks", "dead_letters", "limits", "stats"), Shape(0, 0, True)),
+    **dict.fromkeys(("complete_many", "retry", "set_limits", "expire"), Shape(1, 1)),
+    "submit_many": Shape(4, 4), "try_take": Shape(0, 0), "extend": Shape(3, 3), "clear": Shape(0, 1),
+    "get": Shape(1, 1, True),
+}
+
 KIND: Final = Kind(
     name="work_queue",
     operations={
         "submit": Shape(1, 3),
         "take": Shape(0, 2),
         "complete": Shape(2, 2),
-        "fail": Shape(2, 2),
+        "fail": Shape(2, 3),
         "release": Shape(2, 2),
         "remove": Shape(1, 1),
+        **_PLAIN,
     },
     model=lambda calls: TaskModel(),
     key_model=TaskModel,
     key=_task,
+    plain=frozenset(_PLAIN),
+    plain_model=WholeQueueModel(),
 )

@@ -28,24 +28,6 @@ T = TypeVar("T")
 
 CALLERS: Final = 3
 CALLS: Final = 30
-GAPS: Final = {
-    "map": "HOLDER LOCK UNLOCK WAITING",
-    "lock": "ACQUIRE_DELAYED HOLDER WAITING",
-    "value": "PAGE",
-    "election": "ANOINT ATTEND DEMOTE EVICT LEADERSHIP PROMOTE",
-    "work_queue": (
-        "CLEAR CLEAR_WAITING COMPLETE_MANY EXTEND GET LIMITS PAGE REMOVE RETRY SET_LIMITS STATS"
-        " SUBMIT_EXPIRING TAKE_MANY"
-    ),
-    "semaphore": "PAGE",
-    "read_write_lock": "PAGE",
-    "group": "ACKNOWLEDGE FORGET GET PAGE RECEIVE SEND SEND_ANY UPDATE",
-    "sorted_map": "APPEND HOLDER LOCK NUMBER PAGE UNLOCK WAITING",
-    "sorted_set": "APPEND NUMBER PAGE",
-    "barrier": "ENTER LEAVE QUIT WAIT",
-    "id_generator": "LAST",
-}
-"""Operations that no recorded call sends yet. Add none: give a new operation a workload and a model."""
 EXEMPT: Final = {
     "etcd ALARM": "only the port for etcd sends it, for Maintenance.Alarm",
     "etcd ALARMS": "only the port for etcd sends it, for alarms and health checks",
@@ -60,6 +42,8 @@ _RECORDED_AS: Final[ContextVar[str | None]] = ContextVar("recorded_as", default=
 
 
 class _Runtime:
+    has_blocks = True
+
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
 
@@ -105,7 +89,9 @@ class _Port(LocalPort):
         return await super().query(ref, op, *args, **more)
 
     def _note(self, ref: Reference, is_query: bool, op: int) -> None:
-        if _RECORDED_AS.get() == BY_TYPE[registry.names()[ref.type]].name:
+        kind = BY_TYPE[registry.names()[ref.type]].name
+        is_key_lock = kind in ("map", "sorted_map") and _RECORDED_AS.get() == "lock"
+        if _RECORDED_AS.get() == kind or is_key_lock:
             self._sent.add((ref.type, is_query, op))
 
 
@@ -128,7 +114,8 @@ async def _run(workload: Workload, sent: set[tuple[int, bool, int]]) -> None:
         group.advance(10_000)  # Ends the delays and time limits of tasks.
         last = _Client("default", _Port(group, sent), recorder, "last", [workload.name])
         await workload.finish(last, _Runtime(CALLERS))
-    assert check(parse(lines)).outcome == "valid", workload.NAME
+    worst = check(parse(lines)).worst()
+    assert worst is None, f"{worst.title}: {worst.reason}"
 
 
 def _unjudged(name: str, sent: set[tuple[int, bool, int]]) -> set[str]:
@@ -148,8 +135,8 @@ def test_each_operation_has_a_workload_and_a_model() -> None:
             scheduling.seed(0)  # Which operations are sent must not depend on the seed of the test run.
             trio.run(_run, workload(), sent, clock=trio.testing.MockClock(autojump_threshold=0))
     found = {f"{one.name} {op}" for one in registry.TYPES for op in _unjudged(one.name, sent)}
-    known = {f"{name} {op}" for name, ops in GAPS.items() for op in ops.split()} | EXEMPT.keys()
+    known = set(EXEMPT)
     assert found == known, (
         f"call in bench/workloads and judge in bench/checker/models: {sorted(found - known)};"
-        f" remove from GAPS: {sorted(known - found)}"
+        f" remove from EXEMPT: {sorted(known - found)}"
     )
