@@ -232,8 +232,8 @@ _SCRIPTS: Final[list[tuple[str, dict[str, Any], Script]]] = [
     ("sorted_map", {}, _key_lock),
     ("semaphore", {}, _semaphore),
     ("read_write_lock", {}, _read_write_lock),
-    ("sorted_map", {"partitions": 1}, _append),
-    ("sorted_set", {"partitions": 1}, _append),
+    ("sorted_map", {"partitions": 2}, _append),
+    ("sorted_set", {"partitions": 2}, _append),
 ]
 """Types, each with the options of its handle and a script."""
 

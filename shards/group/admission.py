@@ -16,6 +16,7 @@ from quorate.primitives.host.requests import NAMES, OPERATIONS, check_level, com
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.registry import machines
 from quorate.primitives.replicated.entries import HEADER
+from quorate.primitives.replicated.sorted_entries import APPEND_ELEMENT, APPEND_ENTRY, numbered
 from quorate.primitives.types.machine.machine import MachineMachine
 from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import (
@@ -309,6 +310,8 @@ def _check_partition(
     if partitions <= 1:
         return
     keys = args[operation.key_at :: operation.key_step] if operation.key_step else (args[operation.key_at],)
+    if (operation is APPEND_ENTRY or operation is APPEND_ELEMENT) and args[1]:
+        keys = (numbered(args[0], args[1]),)
     for key in keys:
         right = partition_of_key(table.salt, key, partitions)
         if request.partition != right:
