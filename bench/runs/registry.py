@@ -24,8 +24,7 @@ _OWN: Final[tuple[Subject, ...]] = (
 )
 SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS)}
 _SPECIAL: Final = tuple(
-    subject.name
-    for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, *GO_CLIENTS)
-)
+    subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)
+) + tuple(subject.name for subject in GO_CLIENTS)
 USUAL: Final = tuple(name for name in SUBJECTS if name not in _SPECIAL)
 """Those that are measured unless others are named."""

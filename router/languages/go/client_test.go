@@ -74,7 +74,7 @@ func TestValuesAreStoredAsTheVectorsSay(t *testing.T) {
 	typed, raw := ValueOf[any](c, "vector"), ValueOf[Raw](c, "vector")
 	for _, v := range vectors {
 		if v.Refused != "" {
-			is(t, errorOf(raw.Set(ctx, must(hex.DecodeString(v.Refused)))), ErrInvalidArgument)
+			same(t, RetryOf(errorOf(raw.Set(ctx, must(hex.DecodeString(v.Refused))))), RetryNever)
 		} else if v.Stored != "" {
 			must(typed.Set(ctx, native[v.Name]))
 			stored, _, _ := raw.Get(ctx)
