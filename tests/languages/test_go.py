@@ -31,7 +31,7 @@ def test_the_examples_of_the_package_print_what_they_say():
 @pytest.mark.long("languages")
 def test_the_client_keeps_its_guarantees_by_a_child():
     with quorate.testing.cluster(1, groups=1) as cluster:
-        go_test(cluster.url, "-race", "-run=Test")
+        go_test(cluster.url, "-race", "-tags=methods", "-run=Test")
 
 
 @pytest.mark.long("languages")
@@ -45,4 +45,4 @@ def test_the_client_goes_on_at_another_node():
 @pytest.mark.parametrize("module", ["router/languages/go", "examples/go", "bench/peers/native/quorate"])
 def test_gofmt_and_vet_find_nothing(module):
     assert not subprocess.check_output(["gofmt", "-l", "."], cwd=ROOT / module)
-    subprocess.run(["go", "vet", "./..."], cwd=ROOT / module, check=True)
+    subprocess.run(["go", "vet", "-tags=methods", "./..."], cwd=ROOT / module, check=True)
