@@ -17,7 +17,8 @@ import (
 )
 
 func sample(ctx context.Context, of reflect.Type) reflect.Value {
-	for _, it := range []any{"/a", int64(1), time.Minute, []byte("a"), []string{"/a"}, ctx} {
+	counts := map[string]int64{"/a": 1}
+	for _, it := range []any{"/a", int64(1), time.Minute, []byte("a"), []string{"/a"}, counts, ctx} {
 		if reflect.TypeOf(it).AssignableTo(of) {
 			return reflect.ValueOf(it)
 		}
@@ -37,6 +38,8 @@ func callAll(t *testing.T, h reflect.Value, called *sync.Map) {
 		for in := range function.Type().Ins() {
 			if in != reflect.TypeFor[[]Option]() {
 				arguments = append(arguments, sample(ctx, in))
+			} else if m.Name == "RemoveRange" {
+				arguments = append(arguments, reflect.ValueOf(WithPrefix("/")))
 			}
 		}
 		if queue, ok := h.Interface().(WorkQueue[string]); ok {
@@ -68,10 +71,10 @@ func TestTheServiceUnderstandsEveryMethod(t *testing.T) {
 	var called sync.Map
 	var all sync.WaitGroup
 	for _, h := range []any{
-		MapOf[S, S](c, "a"), c.Counter("b"), c.Lock("c"), ValueOf[S](c, "d"), SetOf[S](c, "e"),
+		MapOf[S, int64](c, "a"), c.Counter("b"), c.Lock("c"), ValueOf[S](c, "d"), SetOf[S](c, "e"),
 		QueueOf[S](c, "f"), ElectionOf[S](c, "g"), ListOf[S](c, "h"), WorkQueueOf[S](c, "i"),
 		c.Semaphore("j", WithPermits(2)), c.ReadWriteLock("k"), CounterMapOf[S](c, "l"), MultimapOf[S, S](c, "m"),
-		GroupOf[S, S](c, "n"), SortedMapOf[S, S](c, "o"), SortedSetOf[S](c, "p"), c.Latch("q", WithCount(1)),
+		GroupOf[S, S](c, "n"), SortedMapOf[S, int64](c, "o"), SortedSetOf[S](c, "p"), c.Latch("q", WithCount(1)),
 		c.Barrier("r", WithParties(1)), c.IDGenerator("s"), LogOf[S](c, "t"), MachineOf[S, S](c, "u"),
 		TreeOf[S](c, "v"), KVOf[S, S](c, "w"), c.Etcd("x"), c.Locks([]S{"y", "z"}),
 	} {
