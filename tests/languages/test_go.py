@@ -36,9 +36,12 @@ def test_the_client_keeps_its_guarantees_by_a_child():
 
 @pytest.mark.long("languages")
 def test_the_client_goes_on_at_another_node():
-    with quorate.testing.cluster(groups=1, grpc=True) as cluster:
+    passed, one_is_killed = False, pytest.raises(quorate.StartError, match="SIGKILL")
+    with one_is_killed, quorate.testing.cluster(groups=1, grpc=True) as cluster:
         pids = {node.grpc_address: node.pid for node in cluster.nodes}
         go_test(f"quorate+grpc://{','.join(pids)}", "-race", "-run=AFailed", TEST_NODES=json.dumps(pids))
+        passed = True
+    assert passed, "the report of the killed node has replaced the failure of `go test`"
 
 
 @pytest.mark.long("languages")
