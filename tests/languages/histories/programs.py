@@ -1,0 +1,117 @@
+"""Programs in Go and Java whose objects a test uses from Python.
+
+A program reads lines of JSON with ``id``, ``on`` (an object; 0 is the client), ``method``, ``args`` and
+``limit`` (nanoseconds; 0 is none). It runs them concurrently, and answers each with its ``id`` and a
+``result`` or an ``error``. It keeps handles, grants, steps and watches, and names them by ``object``.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import subprocess
+import threading
+from concurrent.futures import Future
+from itertools import count
+from pathlib import Path
+
+import pytest
+
+from tests.helpers.devprocess import COMMAND, ROOT, environment
+from tests.helpers.waiting import GUARD_S
+from tests.languages.jvm import java
+
+TIMEOUT_S = 2
+"""Of sessions."""
+needs_go = pytest.mark.skipif(not shutil.which("go"), reason="needs Go")
+
+
+class Failed(Exception):
+    """An error of the client, or ``Killed``."""
+
+    def __init__(self, kind, retry, message="", index=0):
+        self.kind, self.retry, self.index = kind, retry, index
+
+
+class Remote:
+    """An object in a program. Call it with the name that a method has in Python."""
+
+    def __init__(self, program, object, token=None, id=None, **_):
+        self.program, self.number, self.token, self.id = program, object, token, id
+
+    def __call__(self, method, *args, limit=0.0):
+        return self.program.ask(
+            on=self.number, method=method.replace("_", ""), args=args, limit=int(limit * 1e9)
+        )
+
+
+def go(main, folder):
+    """Builds the program in the file ``main``, and returns its command."""
+    binary = folder / main.stem
+    subprocess.run(["go", "build", "-o", binary, main], cwd=ROOT / "router/languages/go", check=True)
+    return [binary]
+
+
+def interpreter(language, folder):
+    here = Path(__file__).parent
+    return go(here / "interpreter.go", folder) if language == "go" else java(here / "Interpreter.java")
+
+
+def launcher(folder):
+    """Makes a command ``quorate`` that notes its process id in ``folder``, under that of its parent."""
+    path = folder / "quorate"
+    path.write_text(f'#!/bin/sh\necho $$ > "$0.$PPID"\nexec {shlex.join(COMMAND)} "$@"\n')
+    path.chmod(0o700)
+    return path
+
+
+class Program:
+    def __init__(self, command, url, quorate):
+        self.process = subprocess.Popen(
+            [*command, str(TIMEOUT_S)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            env=environment(QUORATE_URL=url, QUORATE_PROGRAM=str(quorate), QUORATE_PROXY=""),
+        )
+        self.client = Remote(self, 0)
+        self.is_killed = False
+        self._quorate, self._ids, self._open, self._lock = quorate, count(1), {}, threading.Lock()
+        self._reader = threading.Thread(target=self._read)
+        self._reader.start()
+
+    @property
+    def proxy_pid(self):
+        return int(self._quorate.with_suffix(f".{self.process.pid}").read_text())
+
+    def ask(self, **request):
+        with self._lock:
+            if self.is_killed:
+                raise Failed("Killed", "safe")
+            id = next(self._ids)
+            answer = self._open[id] = Future()
+            print(json.dumps({"id": id, **request}), file=self.process.stdin, flush=True)
+        return answer.result(3 * GUARD_S)
+
+    def _object(self, fields):
+        fields = {name.lower(): value for name, value in fields.items()}
+        if fields.keys() == {"key", "value"}:
+            return [fields["key"], fields["value"]]
+        return Remote(self, **fields) if "object" in fields else fields
+
+    def _read(self):
+        for line in self.process.stdout:
+            answer = json.loads(line, object_hook=self._object)
+            if "error" in answer:
+                self._open.pop(answer["id"]).set_exception(Failed(*answer["error"]))
+            else:
+                self._open.pop(answer["id"]).set_result(answer["result"])
+        with self._lock:
+            for answer in self._open.values():
+                answer.set_exception(Failed("Killed" if self.is_killed else "Crashed", "ambiguous"))
+
+    def kill(self):
+        """Its proxy ends by itself, once the session has run out."""
+        with self._lock:
+            self.is_killed = True
+        with self.process:
+            self.process.kill()
+            self._reader.join()
