@@ -81,16 +81,20 @@ class Caller:
         self.random = random.Random(f"{self.name} {is_first}")
         self.stem = self.process = f"p{program.process.pid}.{next(episode.numbers)}"
         self.old = "none"
-        self.successes = self.losses = 0
+        self.successes = self.wanted = self.losses = 0
         self.has_kept = False
         self.handle = program.client(type, self.name)
 
     def run(self):
         own = {"queue": self.use_queue, "work_queue": self.work, "together": self.transact}
         step = self.call if self.type in CALLS else self.hold if self.type in GRANTS else own[self.type]
-        pause = 0.03 if self.type in ("counter", "map", "queue") else 0.3  # Faults must meet calls under way.
-        while not self.program.is_killed and not self.episode.is_over.wait(self.random.uniform(0, pause)):
+        while not self.program.is_killed and not self.episode.is_over.wait(self.pause()):
             step()
+
+    def pause(self):
+        """Some types are always busy, so that faults meet calls under way."""
+        is_busy = self.type in ("counter", "map", "queue") or self.successes < self.wanted
+        return self.random.uniform(0, 0.04 if is_busy else 0.3 if self.type in GRANTS else 0.8)
 
     def choose(self, calls):
         """Keys and values are also Base64, as which the programs read bytes. Keys are also paths."""
@@ -136,10 +140,11 @@ class Caller:
     def use_queue(self):
         """Only one program takes: an element that is put back would overtake those of another."""
         op, args = self.choose("take, take, take, poll" if self.is_first else "offer V")
-        result = self.record(op, args, lambda: self.handle(op, *args, limit=self.limit(self.is_first)))
+        limit = self.limit(0.8) or 1 if self.is_first else 0
+        result = self.record(op, args, lambda: self.handle(op, *args, limit=limit))
         self.successes += result is not FAILED
         if not self.is_first:  # So that takes wait.
-            self.episode.is_over.wait(0.05)
+            self.episode.is_over.wait(0.1)
 
     def drain(self):
         """Polls until the queue is empty, which it cannot be for the checker if an element was lost."""

@@ -106,8 +106,9 @@ class Stage:
         return [*begun]
 
     def progress(self, when, callers):
-        before = {one: one.successes for one in callers}
-        self.until(f"no success {when}", lambda: [one for one in callers if one.successes < before[one] + 2])
+        for one in callers:
+            one.wanted = one.successes + 2  # One may have been under way.
+        self.until(f"no success {when}", lambda: [one for one in callers if one.successes < one.wanted])
 
     def until(self, complaint, lagging):
         deadline = time.monotonic() + 2 * GUARD_S
