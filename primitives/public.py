@@ -37,7 +37,12 @@ def _resolve_annotations(kind: Any) -> None:
 
 def _steady_pickles(kind: Any) -> None:
     """Gives a dataclass the same pickles with and without the compiler, whose own cannot be loaded into a
-    frozen class. They list the fields by position, so a new field goes last, and needs a default."""
+    frozen class. They list the fields by position, so a new field goes last, and needs a default.
+
+    Compiled errors would lose their attributes."""
+    if issubclass(kind, Exception):
+        kind.__setstate__ = BaseException.__setstate__
+        kind.__reduce__ = lambda self: (type(self), self.args, object.__getstate__(self))
     if "__dataclass_fields__" not in vars(kind):
         return
     from dataclasses import MISSING, fields  # Slow to load, but the class has done that.
@@ -49,7 +54,8 @@ def _steady_pickles(kind: Any) -> None:
         names = [field.name for field in fields(self)]
         given = state if isinstance(state, dict) else dict(zip(names, state, strict=False))
         for field in fields(self):
-            default = field.default if field.default_factory is MISSING else field.default_factory()
-            object.__setattr__(self, field.name, given.get(field.name, default))
+            if field.name not in given and field.default_factory is not MISSING:
+                given[field.name] = field.default_factory()
+            object.__setattr__(self, field.name, given.get(field.name, field.default))
 
     kind.__getstate__, kind.__setstate__ = get_state, set_state

@@ -972,7 +972,7 @@ class Queue(Handle):
 
     Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
     queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
-    without ``capacity`` uses the queue as it is. Give it in every program: the first call creates the queue,
+    without ``capacity`` uses the queue as it is. Give it in every program: the first write creates the queue,
     even if it is that of a taker.
 
     :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is
@@ -1310,7 +1310,7 @@ class WorkQueue(Handle):
     ``attempts`` (from 1) limits how often a task may fail, if it is given when the queue is created. After
     that the task is a dead letter: :meth:`dead_letters` lists them, and :meth:`retry` has one tried again.
     Without it, a task is tried until a worker completes it. A handle without ``attempts`` uses the queue as
-    it is. Give it in every program: the first call creates the queue, even if it is a worker's.
+    it is. Give it in every program: the first write creates the queue, even if it is a worker's.
 
     A worker that is stopped, killed or cut off has not failed. But a task may be what ends its workers: if
     ``attempts`` is given, a task that has lost 10 workers is a dead letter, too, and its ``reason`` says so.

@@ -24,6 +24,9 @@ async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exch
         raise BadPosition("this text is not a position: start without a position")
     position, sent = Position.parse(text) if text else None, int(number or 0)
     pace = Pace()
+    # The second client may begin at a replica that lacks what the session has already seen.
+    is_from_now = position is None and not options.get("initial") and "revision" not in options
+    known = await invoker.owner(session, request).position() if is_from_now else None
 
     def send(event: Any) -> None:
         shown = None if position is None else f"{position}+{sent}" if sent else str(position)
@@ -33,6 +36,9 @@ async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exch
         try:
             async with handle.watch(**options, position=position, progress=True) as events:
                 position, seen = position or events.position, 0
+                if known and position and _lags(position, known):
+                    position = position.merged(known)
+                    continue
                 send(None)
                 async for event in events:
                     is_change = event.kind != "progress"
@@ -49,3 +55,8 @@ async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exch
             if position is None or type(error) not in (WatchOverflow, Unavailable):
                 raise
             options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
+
+
+def _lags(position: Position, known: Position) -> bool:
+    is_same = (position.cluster, position.primitive) == (known.cluster, known.primitive)
+    return is_same and not position.covers(known)

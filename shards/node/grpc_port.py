@@ -156,6 +156,8 @@ class GrpcPort:
         return attach(
             [self._address], partial(self._dial, who), session_timeout=timeout_s, namespace=namespace or "",
             name=name or f"gRPC client at {who.address}",
+            # So calls outwait the end of a session whose token is revoked. The program may have a new one.
+            identity="the gRPC call",
             # It is a real token only if the node has no TLS, so that it has come in plain text, too.
             token=TokenSource(token, has_tls=False, allows_plaintext=True) if token else None,
         )

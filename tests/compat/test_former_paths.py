@@ -85,6 +85,13 @@ def test_a_class_with_new_fields_reads_the_pickles_of_the_last_release(former):
     assert pickle.loads(data) == eval(made)
 
 
+def test_pickled_errors_keep_their_attributes():
+    errors = [quorate.NotApplied("no", 3), quorate.Unavailable("away"), quorate.Unreadable("it", b"b", "why")]
+    errors[1].add_note("a note")
+    first, second, third = pickle.loads(pickle.dumps(errors))
+    assert (first.index, second.__notes__, third.data) == (3, ["a note"], b"b")
+
+
 def test_threads_import_a_former_path_at_once(tmp_path):
     program = (
         "import concurrent.futures as f, quorate\n"

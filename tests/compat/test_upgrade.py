@@ -118,6 +118,8 @@ def test_clients_lose_nothing_while_groups_come_and_go_around_an_upgrade(
             change_groups(cluster.url(), 0, dice)
             for name in NAMES:
                 change(cluster, name, CODE)
+            # A busy node may be ready before the leader of group 0 has a connection to it.
+            wait_until(lambda: "is not connected" not in upgrade(cluster)[1])
             assert upgrade(cluster) == (0, f"level {LEVEL}\n")
             for turn in range(1, 6):
                 holders.check()

@@ -197,6 +197,17 @@ def test_a_slow_reader_misses_no_event_and_stops_no_other_watch(address, api, py
         assert [decode_value(one.result.key) for one in islice(events(watch), 70)] == list(range(70))
 
 
+def test_a_new_watch_repeats_no_write_that_its_session_has_completed(quorate_url):
+    with proxy(quorate_url) as process, Api(process.address) as api:
+        api.open()
+        for key in map(cbor, range(30)):
+            api.call("Map.Increment", "m", key=key)
+            next(watch := api.begin("Map.Watch", "m", key=key))
+            api.call("Map.Increment", "m", key=key)
+            assert next(events(watch)).result.value == cbor(2)
+        api.close()
+
+
 def test_a_consumer_is_done_only_with_the_entries_that_it_has_asked_beyond(api, python):
     python.log("l").append_many(["a", "b"])
     entries = api.begin("Log.Consume", "l", consumer="c")

@@ -71,7 +71,7 @@ def _barrier_opens_early(patch: Patch) -> None:
     suites=("parties-unit", "id_generator"),
 )
 def _ids_given_twice(patch: Patch) -> None:
-    apply, last = IdGeneratorMachine.apply, id_generator_machine._last
+    apply, last = IdGeneratorMachine.execute, id_generator_machine._last
 
     def greedy(self: IdGeneratorMachine, ctx: Context, op: int, args: list[Any], body: bytes) -> Result:
         answer = apply(self, ctx, op, args, body)
@@ -79,4 +79,4 @@ def _ids_given_twice(patch: Patch) -> None:
             ctx.table(0).put(b"", U64.pack(last(ctx) - 1))
         return answer
 
-    patch.setattr(IdGeneratorMachine, "apply", greedy)
+    patch.setattr(IdGeneratorMachine, "execute", greedy)

@@ -42,7 +42,7 @@ class Queue(WatchedHandle):
 
     Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
     queue is created. Offering to a full queue raises :class:`QueueFull` and changes nothing. A handle
-    without ``capacity`` uses the queue as it is. Give it in every program: the first call creates the queue,
+    without ``capacity`` uses the queue as it is. Give it in every program: the first write creates the queue,
     even if it is that of a taker.
 
     :meth:`poll` and :meth:`take` remove an element and deliver it to this caller only. If the call is

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from quorate.router.blocking.generator import Unsupported
 from quorate.router.languages.generator import go, java, specification
 from quorate.router.languages.generator.reader import Reader
-from quorate.router.languages.schema import load
+from quorate.router.languages.schema import FILE, load
 
 
 def files() -> dict[Path, str]:
@@ -17,6 +18,12 @@ def files() -> dict[Path, str]:
 
 
 if __name__ == "__main__":
-    for path, text in files().items():
+    try:
+        written = files()
+    except Unsupported as error:
+        raise SystemExit(f"make generated: {error}") from None
+    for path in {*FILE.parent.glob("java/src/generated/**/*.java")} - written.keys():
+        path.unlink()
+    for path, text in written.items():
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text, encoding="utf-8")

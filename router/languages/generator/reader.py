@@ -34,8 +34,8 @@ _WORDS: Final = (
     (r",?\s+(with|for)\s+`async for`|:\s+`async [^`]*`|;\s+see\s+`Watch`", ""),
     (r"TypeError or ValueError|TypeError|ValueError", "InvalidArgument"), ("KeyError|IndexError", "NotFound"),
     (r"`default`|\bNone\b", "nothing"), (r"\bTrue\b", "true"), (r"\bFalse\b", "false"),
-    ("`math.inf`", "infinity"), (r"\bRaises\b", "Fails with"), (r"\braises\b", "fails with"),
-    ("`from_`", "`from`"),
+    ("`math.inf`", "infinity"), (r"\bRaises(?=\s+(`?[A-Z]|what))", "Fails with"),
+    (r"\braises(?=\s+(`?[A-Z]|what))", "fails with"), ("`from_`", "`from`"),
 )
 
 
@@ -173,6 +173,8 @@ class Reader:
         for one, default in (*pairs, *zip(given.kwonlyargs, given.kw_defaults, strict=True)):
             if {one.arg, f"{function.name}.{one.arg}"} & rules.DROPPED:
                 continue
+            if one.arg in rules.RESERVED:
+                raise Unsupported(f"{one.arg} has a meaning in the API, Go or Java: rename this argument")
             field = self._field(place, one.arg.rstrip("_"), one.annotation, variables)
             if field.type in self._messages and self._messages[field.type].role == "held":
                 field.type, field.doc = "held", f"The field `held` of each {field.type}."

@@ -23,6 +23,13 @@ DROPPED: Final = frozenset({
     "default", "reentrant", "buffer_bytes", "take.retry_in", "try_take.retry_in", "take_many.retry_in",
 })
 """Arguments that only make sense in Python. Without ``default``, a missing result is absent."""
+RESERVED: Final = frozenset({
+    "target", "ctx", "options", "h", "s", "w", "abstract", "boolean", "byte", "case", "catch", "chan", "char",
+    "const", "defer", "do", "double", "enum", "extends", "final", "float", "func", "go", "goto", "int",
+    "interface", "long", "map", "native", "package", "private", "protected", "public", "range", "select",
+    "short", "static", "struct", "super", "switch", "this", "throw", "transient", "var", "void", "volatile",
+})
+"""Names that no argument can have."""
 SPLITS: Final = frozenset({
     "get_many", "put_many", "add_many", "add_all", "discard_all", "extend", "append_many", "offer_many",
     "submit_many", "complete_many",

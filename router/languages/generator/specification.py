@@ -40,7 +40,7 @@ def number(schema: Schema, committed: Schema) -> None:
     would break clients."""
     if lost := sorted(set(_promises(committed)) - set(_promises(schema))):
         raise Unsupported(
-            f"clients rely on {'; '.join(lost[:5])}. Keep that, or restore {FILE.name} if it is unreleased"
+            f"clients rely on {'; '.join(lost[:5])}. Keep that, or if it is new: git restore {FILE}"
         )
     for name, message in schema.messages.items():
         before = committed.messages.get(name)
@@ -50,6 +50,7 @@ def number(schema: Schema, committed: Schema) -> None:
 
 
 def _promises(schema: Schema) -> Iterator[str]:
+    yield from (f"the error {kind}" for kind in schema.errors)
     for service in schema.services:
         yield from (f"{service.path(method)} ({method.kind})" for method in service.methods)
     for message in schema.messages.values():

@@ -1554,7 +1554,7 @@ func (h Set[K]) Position(ctx context.Context) (Position, bool, error) {
 //
 // Elements are values like a map's. WithCapacity (from 1) limits their number if it is given when the queue
 // is created. Offering to a full queue fails with [ErrQueueFull] and changes nothing. A handle without
-// WithCapacity uses the queue as it is. Give it in every program: the first call creates the queue, even if
+// WithCapacity uses the queue as it is. Give it in every program: the first write creates the queue, even if
 // it is that of a taker.
 //
 // Poll and Take remove an element and deliver it to this caller only. If the call is cancelled, the element
@@ -1562,8 +1562,8 @@ func (h Set[K]) Position(ctx context.Context) (Position, bool, error) {
 // delivered it: there is no acknowledgement, and each element is delivered at most once.
 //
 // Other clients may offer bytes that are no value. Poll and Take remove such an element and raise
-// [ErrUnreadable], whose WithData has the bytes. Peek fails with it, too. Listings and watches go on and give
-// it in the place of the element.
+// [ErrUnreadable], whose WithData has the bytes. Peek raises it, too. Listings and watches go on and give it
+// in the place of the element.
 //
 // Every call waits for the cluster and fails with QuorateError if that fails. Read sets how fresh an answer
 // must be; the default is the handle's level.
@@ -2264,7 +2264,7 @@ func (h List[V]) Position(ctx context.Context) (Position, bool, error) {
 // WithAttempts (from 1) limits how often a task may fail, if it is given when the queue is created. After
 // that the task is a dead letter: DeadLetters lists them, and Retry has one tried again. Without it, a task
 // is tried until a worker completes it. A handle without WithAttempts uses the queue as it is. Give it in
-// every program: the first call creates the queue, even if it is a worker's.
+// every program: the first write creates the queue, even if it is a worker's.
 //
 // A worker that is stopped, killed or cut off has not failed. But a task may be what ends its workers: if
 // WithAttempts is given, a task that has lost 10 workers is a dead letter, too, and its Reason says so.

@@ -11,7 +11,7 @@ import java.util.concurrent.CompletableFuture;
  * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
  * given when the queue is created. Offering to a full queue fails with
  * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
- * the queue as it is. Give it in every program: the first call creates the queue, even if it is that
+ * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
  * of a taker.
  *
  * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
@@ -21,7 +21,7 @@ import java.util.concurrent.CompletableFuture;
  *
  * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
  * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
- * <code>peek</code> fails with it, too. Listings and watches go on and give it in the place of the
+ * <code>peek</code> raises it, too. Listings and watches go on and give it in the place of the
  * element.
  *
  * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.

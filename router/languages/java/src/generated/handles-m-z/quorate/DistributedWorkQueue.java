@@ -25,7 +25,7 @@ import java.util.function.Consumer;
  * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
  * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
  * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
- * call creates the queue, even if it is a worker's.
+ * write creates the queue, even if it is a worker's.
  *
  * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
  * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,

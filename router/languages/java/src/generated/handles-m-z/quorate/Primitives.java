@@ -300,7 +300,7 @@ public class Primitives {
      * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
      * given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
-     * the queue as it is. Give it in every program: the first call creates the queue, even if it is that
+     * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
      * of a taker.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
@@ -310,7 +310,7 @@ public class Primitives {
      *
      * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
      * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
-     * <code>peek</code> fails with it, too. Listings and watches go on and give it in the place of the
+     * <code>peek</code> raises it, too. Listings and watches go on and give it in the place of the
      * element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
@@ -336,7 +336,7 @@ public class Primitives {
      * <p>Elements are values like a map's. <code>capacity</code> (from 1) limits their number if it is
      * given when the queue is created. Offering to a full queue fails with
      * <code>QueueFullException</code> and changes nothing. A handle without <code>capacity</code> uses
-     * the queue as it is. Give it in every program: the first call creates the queue, even if it is that
+     * the queue as it is. Give it in every program: the first write creates the queue, even if it is that
      * of a taker.
      *
      * <p><code>poll</code> and <code>take</code> remove an element and deliver it to this caller only. If
@@ -346,7 +346,7 @@ public class Primitives {
      *
      * <p>Other clients may offer bytes that are no value. <code>poll</code> and <code>take</code> remove
      * such an element and raise <code>UnreadableException</code>, whose <code>data</code> has the bytes.
-     * <code>peek</code> fails with it, too. Listings and watches go on and give it in the place of the
+     * <code>peek</code> raises it, too. Listings and watches go on and give it in the place of the
      * element.
      *
      * <p>Every call waits for the cluster and fails with <code>QuorateError</code> if that fails.
@@ -479,7 +479,7 @@ public class Primitives {
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
      * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
      * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
-     * call creates the queue, even if it is a worker's.
+     * write creates the queue, even if it is a worker's.
      *
      * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
      * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
@@ -520,7 +520,7 @@ public class Primitives {
      * is created. After that the task is a dead letter: <code>deadLetters</code> lists them, and
      * <code>retry</code> has one tried again. Without it, a task is tried until a worker completes it. A
      * handle without <code>attempts</code> uses the queue as it is. Give it in every program: the first
-     * call creates the queue, even if it is a worker's.
+     * write creates the queue, even if it is a worker's.
      *
      * <p>A worker that is stopped, killed or cut off has not failed. But a task may be what ends its
      * workers: if <code>attempts</code> is given, a task that has lost 10 workers is a dead letter, too,
