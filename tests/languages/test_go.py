@@ -11,6 +11,7 @@ import pytest
 import quorate.testing
 from tests.helpers.devprocess import environment
 from tests.languages.api import SECRET, proxy
+from tests.languages.revoking import revoking
 
 ROOT = Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "router" / "languages" / "go"
@@ -49,3 +50,12 @@ def test_the_client_goes_on_at_another_node():
 def test_gofmt_and_vet_find_nothing(module):
     assert not subprocess.check_output(["gofmt", "-l", "."], cwd=ROOT / module)
     subprocess.run(["go", "vet", "-tags=methods", "./..."], cwd=ROOT / module, check=True)
+
+
+@pytest.mark.long("languages")
+def test_only_a_revoked_node_is_refused(tmp_path, capfd):
+    with revoking(tmp_path / "tls") as (good, revoked):
+        go_test(good, "-vet=off", "-run=WaitingTakes")
+        with pytest.raises(subprocess.CalledProcessError):
+            go_test(revoked, "-vet=off", "-run=WaitingTakes")
+    assert "the node's certificate was revoked" in capfd.readouterr().out

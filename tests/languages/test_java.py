@@ -19,6 +19,7 @@ from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S
 from tests.languages.api import SECRET, proxy
 from tests.languages.jvm import java, maven, needs_java
+from tests.languages.revoking import revoking
 
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
@@ -127,4 +128,15 @@ def test_a_proxy_on_a_unix_socket_needs_its_secret(start, node, tmp_path_factory
                 pass
         finally:
             served.kill()
-    assert "UnauthenticatedException: cannot connect" in capfd.readouterr().err
+    said = capfd.readouterr().err
+    assert "UnauthenticatedException: cannot connect" in said
+    assert "SO_KEEPALIVE" not in said
+
+
+@long
+def test_only_a_revoked_node_is_refused(start, tmp_path, capfd):
+    with revoking(tmp_path / "tls") as urls:
+        for code, url in enumerate(urls):
+            with start("connects", url=url, code=code) as process:
+                process.wait()
+    assert "the node's certificate was revoked" in capfd.readouterr().err

@@ -32,6 +32,7 @@ import (
 const (
 	delayMin  = 20 * time.Millisecond
 	delayMax  = time.Second
+	renewTime = 3 * time.Second // For so long after a session, new credentials may still be on their way.
 	closeTime = 3 * time.Second
 )
 
@@ -78,12 +79,14 @@ type link struct {
 	close  context.CancelFunc
 	closed chan struct{}
 	latest atomic.Pointer[attempt]
+	lostAt time.Time // When the latest session ended.
 }
 
 // attempt is a session, or why there is none.
 type attempt struct {
 	session  *session
 	err      *Error
+	refused  bool // Calls fail, rather than wait for the next attempt.
 	replaced chan struct{}
 }
 
@@ -151,6 +154,7 @@ func (l *link) keep() {
 			if s.run(); time.Since(began) > delayMax {
 				delay = delayMin
 			}
+			l.lostAt = time.Now()
 		}
 		if delay = backOff(l.ctx, delay); l.ctx.Err() != nil {
 			break
@@ -172,6 +176,7 @@ func (l *link) attempt(ctx context.Context) *attempt {
 			a.err = cancelled(ctx, RetrySafe)
 			return a
 		} else if isRefusal(err) && errors.As(err, &a.err) {
+			a.refused = time.Since(l.lostAt) > renewTime
 			return a
 		}
 		reasons = append(reasons, err)
@@ -199,7 +204,7 @@ func (l *link) open(ctx context.Context) (*session, error) {
 	defer context.AfterFunc(ctx, func() { s.cancel(nil) })()
 	if err := s.open(); err != nil && s.id == "" {
 		defer s.disconnect()
-		return nil, fmt.Errorf("%s: %w", l.address, cmp.Or(context.Cause(s.ctx), err))
+		return nil, fmt.Errorf("%s: %w%s", l.address, cmp.Or(context.Cause(s.ctx), err), l.hint(err))
 	} else if err != nil { // The service has answered, but so late that the session is over.
 		s.disconnect()
 		return nil, nil
@@ -209,11 +214,11 @@ func (l *link) open(ctx context.Context) (*session, error) {
 
 // await returns a session that has not failed yet.
 func (l *link) await(ctx context.Context) (*session, *Error) {
-	for l.ctx.Err() == nil {
+	for old := l.latest.Load(); l.ctx.Err() == nil; {
 		a := l.latest.Load()
 		if a.session != nil && a.session.ctx.Err() == nil {
 			return a.session, nil
-		} else if a.err != nil && isRefusal(a.err) {
+		} else if a.refused && a != old { // The files may have changed since the old one.
 			return nil, a.err
 		}
 		select {

@@ -117,6 +117,21 @@ func TestCancelledTakesLoseNothing(t *testing.T) {
 	same(t, taken+must(queue.Size(ctx)), 100)
 }
 
+func TestWaitingTakesHoldBackNoOtherCall(t *testing.T) {
+	ctx, c := connect(t, Config{})
+	s, queue := c.link.latest.Load().session, QueueOf[int](c, "crowded")
+	s.mu.Lock()
+	s.taking, s.weight = takingMax, weightMax // There is room for one more of each.
+	s.mu.Unlock()
+	outcomes := make(chan error)
+	for range 2 {
+		go func() { outcomes <- errorOf(queue.Take(ctx)) }()
+	}
+	is(t, <-outcomes, ErrOverloaded)
+	must(queue.Offer(ctx, 1))
+	is(t, <-outcomes, nil)
+}
+
 func TestATaskOutlastsABadValueAndATransactionThatIsNotApplied(t *testing.T) {
 	ctx, c := connect(t, Config{})
 	c = c.Together("work")

@@ -2,19 +2,24 @@ package quorate
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	secure "crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"net"
 	"net/url"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -130,9 +135,8 @@ func (r *route) readTLS() (credentials.TransportCredentials, error) {
 	}
 	config := new(tls.Config)
 	if file("ca") != "" {
-		text, err := os.ReadFile(file("ca"))
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(text) {
-			return nil, cmp.Or(err, fmt.Errorf("%s has no certificate", file("ca")))
+		if err := trust(config, file("ca")); err != nil {
+			return nil, err
 		}
 	}
 	if file("cert")+file("key") != "" {
@@ -144,6 +148,50 @@ func (r *route) readTLS() (credentials.TransportCredentials, error) {
 	}
 	return credentials.NewTLS(config), nil
 }
+
+// trust accepts what the CAs in a file have signed, unless a list in that file revokes it, however old.
+func trust(config *tls.Config, file string) error {
+	text, err := os.ReadFile(file)
+	config.RootCAs = x509.NewCertPool()
+	if ca, notDER := x509.ParseCertificate(text); notDER == nil {
+		config.RootCAs.AddCert(ca)
+	} else if !config.RootCAs.AppendCertsFromPEM(text) {
+		return cmp.Or(err, fmt.Errorf("%s has no certificate", file))
+	}
+	revoked, unread := map[[2]string]bool{}, bytes.Count(text, []byte("-----BEGIN X509 CRL"))
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if list, err := x509.ParseRevocationList(block.Bytes); err == nil {
+			unread--
+			for _, entry := range list.RevokedCertificateEntries {
+				revoked[[2]string{string(list.RawIssuer), entry.SerialNumber.String()}] = true
+			}
+		}
+	}
+	if unread > 0 {
+		return fmt.Errorf("%s has a list of revoked certificates that cannot be read", file)
+	}
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		for _, shown := range slices.Concat(state.VerifiedChains...) {
+			if revoked[[2]string{string(shown.RawIssuer), shown.SerialNumber.String()}] {
+				return errors.New("the node's certificate was revoked")
+			}
+		}
+		return nil
+	}
+	return nil
+}
+
+// hint names what to check if a port takes the connection, but hangs up or speaks no gRPC.
+func (r *route) hint(err error) string {
+	if !strings.Contains(r.url, "+grpc://") || !hangUp.MatchString(err.Error()) {
+		return ""
+	} else if r.hasTLS {
+		return " (is it a --grpc port with TLS, and is the client's certificate valid and not revoked?)"
+	}
+	return " (is it a --grpc port? One with TLS needs quorates+grpc://)"
+}
+
+var hangUp = regexp.MustCompile("draining|preface|EOF|reset|broken pipe|ALPN|first record|remote error")
 
 // child is a proxy that the client has started. It ends when its input is closed, so also with the program.
 type child struct {
@@ -166,8 +214,15 @@ func (r *route) startChild(ctx context.Context) error {
 	c.Stderr, c.WaitDelay = c, time.Second
 	c.Env = append(os.Environ(), "QUORATE_URL="+r.url, "QUORATE_PROXY_SECRET="+r.bearer)
 	c.Env = slices.DeleteFunc(c.Env, func(it string) bool { return strings.HasPrefix(it, "QUORATE_PROXY_SECRET_") })
+	if query := maps.Clone(r.query); query.Has("token_file") { // The proxy takes it only as a variable.
+		query.Del("token_file")
+		base, _, _ := strings.Cut(r.url, "?")
+		rest := strings.TrimSuffix("?"+strings.ReplaceAll(query.Encode(), "+", "%20"), "?")
+		c.Env = append(c.Env, "QUORATE_URL="+base+rest, "QUORATE_TOKEN=",
+			"QUORATE_TOKEN_FILE="+r.query.Get("token_file"))
+	}
 	if r.Token != "" {
-		c.Env = append(c.Env, "QUORATE_TOKEN="+r.Token)
+		c.Env = append(c.Env, "QUORATE_TOKEN="+r.Token, "QUORATE_TOKEN_FILE=")
 	}
 	if r.PlaintextToken {
 		c.Env = append(c.Env, plaintextVariable+"=1")
@@ -194,7 +249,9 @@ func (r *route) startChild(ctx context.Context) error {
 			return nil
 		}
 	}
-	c.stop()
+	if c.stop(); c.ProcessState.ExitCode() == 2 {
+		return invalid("the proxy refuses its settings: %s", bytes.TrimSpace(c.said))
+	}
 	return fmt.Errorf("the proxy did not start (%v): %s", c.ProcessState, strings.TrimSpace(string(c.said)))
 }
 

@@ -16,6 +16,7 @@ const (
 	messageBytesMax = 2 << 20
 	requestBytesMax = messageBytesMax - 1024
 	weightMax       = 32 << 20 // Of the calls under way. Each weighs its request and callWeight.
+	takingMax       = 20 << 20 // Of those that wait to take something, which are weighed apart.
 	callWeight      = 2048
 )
 
@@ -40,7 +41,7 @@ type session struct {
 	calls          map[int64]*call
 	urgent, queued []*call // Only the latter wait while too much is under way.
 	lastID         int64
-	weight         int
+	weight, taking int
 }
 
 // call is one attempt at a request. One without a request gives up the call with its id.
@@ -273,10 +274,18 @@ func (s *session) giveUp(c *call) bool {
 	return s.calls[c.id] == nil
 }
 
+// scale returns the sum that a call counts in. One that waits must not hold back the call that would wake it.
+func (s *session) scale(c *call) *int {
+	if r := c.request; r.method.takes && len(r.steps)+len(r.leases) == 0 {
+		return &s.taking
+	}
+	return &s.weight
+}
+
 // finish needs the mutex.
 func (s *session) finish(c *call, err *Error) {
 	delete(s.calls, c.id)
-	s.weight -= c.weight
+	*s.scale(c) -= c.weight
 	c.request.settle(false, err)
 	c.err, c.data, c.request = err, nil, nil
 	close(c.done)
@@ -304,7 +313,9 @@ func (s *session) sendCalls() {
 // pack writes the calls that fit into a message, and returns the others.
 func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
 	for i, c := range calls {
-		if s.calls[c.id] != nil {
+		if c.request != nil && s.taking > takingMax && s.scale(c) == &s.taking {
+			s.finish(c, failure(ErrOverloaded, RetrySafe, "too many calls wait to take or acquire", nil))
+		} else if s.calls[c.id] != nil {
 			start := len(w.data)
 			if s.ctx.Err() != nil || !urgent && s.weight > weightMax {
 				return calls[i:]
@@ -318,7 +329,7 @@ func (s *session) pack(w *writer, calls []*call, urgent bool) []*call {
 				putStr(w, callMethod, c.request.method.path)
 				putBytes(w, callRequest, c.data)
 				c.weight = len(c.data) + callWeight
-				s.weight += c.weight
+				*s.scale(c) += c.weight
 			}
 			w.enclose(batchRequestCalls, start)
 		}

@@ -148,6 +148,8 @@ public class Scenarios {
         assert Thread.interrupted() && client.lock("lock").acquire().isValid();
     }
 
+    static void connects() { client.reach(); }
+
     static void outage() throws Exception {
         var value = client.value("v" + UUID.randomUUID(), Long.class);
         value.set(0L);

@@ -35,6 +35,9 @@ final class Call {
 
     int weight() { return bytes().length + OVERHEAD_BYTES; }
 
+    /** Such calls are weighed apart, or they would hold back the call that wakes them. */
+    boolean waits() { return request.mode == Request.Mode.TAKE && !isTransaction && request.session == null; }
+
     Call start() {
         if (parts.stream().anyMatch(one -> one.bytes().length + OVERHEAD_BYTES > Session.MESSAGE_BYTES)) {
             outcome.complete(new TooLargeException("a request has at most 2 MiB", Retry.NEVER));
@@ -44,7 +47,7 @@ final class Call {
         request.limited.forEach(Held::limit);
         link.loop.execute(() -> link.submit(this));
         if (request.timeout != null) {
-            link.unless(outcome, request.timeout, () -> giveUp(QuorateException.timedOut()));
+            link.unless(outcome, request.timeout, () -> giveUp(link.timedOut()));
         }
         return this;
     }

@@ -7,6 +7,7 @@ import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.TimeUnit;
+import java.util.regex.Pattern;
 
 /** The process {@code quorate proxy --child}. It ends by itself after this program, when its stdin closes. */
 final class Child {
@@ -24,6 +25,12 @@ final class Child {
         var environment = command.environment();
         environment.remove("QUORATE_PROXY_SECRET_FILE");
         environment.putAll(Map.of("QUORATE_URL", url, "QUORATE_PROXY_SECRET", secret));
+        var file = Pattern.compile("(?<=[?&])token_file=([^&]+)&?").matcher(url);
+        if (file.find()) { // The proxy takes it only as a variable.
+            environment.remove("QUORATE_TOKEN");
+            environment.put("QUORATE_TOKEN_FILE", Endpoints.decoded(file.group(1)));
+            environment.put("QUORATE_URL", file.replaceFirst("").replaceFirst("[?&]$", ""));
+        }
         if (token != null) {
             environment.remove("QUORATE_TOKEN_FILE");
             environment.put("QUORATE_TOKEN", token);
@@ -46,7 +53,9 @@ final class Child {
         ).completeOnTimeout(Optional.empty(), START_SECONDS, TimeUnit.SECONDS).join();
         if (ready.isPresent()) return address = ready.get().substring(READY.length()).strip();
         String why = complaint.completeOnTimeout(" it does not answer", END_SECONDS, TimeUnit.SECONDS).join();
-        started.destroyForcibly();
+        if (started.destroyForcibly().onExit().join().exitValue() == 2) {
+            throw QuorateException.invalid("`quorate proxy` refuses its settings:" + why);
+        }
         throw new UnavailableException("`quorate proxy` did not start:" + why, Retry.SAFE);
     }
 

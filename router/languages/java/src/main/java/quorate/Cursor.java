@@ -31,6 +31,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private static final Cleaner CLEANER = Cleaner.create();
     final Request request;
     private final Function<Fields, T> read;
+    /** Does not count, since the files may have changed after it. */
+    private final QuorateException oldRefusal;
     private BlockingQueue<Arrival> arrivals;
     /** Acts on the gRPC call, on the loop, unless its connection is gone. Null between two calls. */
     private Consumer<Consumer<ClientCall<byte[], byte[]>>> call;
@@ -46,6 +48,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     Cursor(Request request, Function<Fields, T> read) {
         this.request = request.checked();
         this.read = read;
+        oldRefusal = request.link.refusal;
     }
 
     /** Whether the request may be sent again after its session has ended. */
@@ -82,8 +85,8 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
                 pauseUntil = Link.now() + 100_000;
                 var refusal = request.link.refusal;
                 if (request.link.ready.isDone()) begin(deadline);
-                else if (Link.now() >= deadline) throw QuorateException.timedOut();
-                else if (refusal != null) throw refusal.copy();
+                else if (Link.now() >= deadline) throw request.link.timedOut();
+                else if (refusal != null && refusal != oldRefusal) throw refusal.copy();
                 return;
             }
             if (mustAsk) call.accept(it -> it.sendMessage(new byte[0]));

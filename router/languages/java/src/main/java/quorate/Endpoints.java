@@ -6,11 +6,12 @@ import io.grpc.ChannelCredentials;
 import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
-import io.grpc.TlsChannelCredentials;
-import java.io.File;
+import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
+import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.URLDecoder;
+import java.nio.file.FileSystemException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -24,7 +25,7 @@ import java.util.stream.Stream;
 
 /** Where sessions are opened: at nodes, at a proxy that runs already, or at a child process. */
 final class Endpoints {
-    record Connection(String address, ManagedChannel channel, String secret) {}
+    record Connection(String address, ManagedChannel channel, String secret, String hint) {}
 
     private static final Pattern URL =
         Pattern.compile("quorate(s)?(\\+grpc)?://([^/?#@]+)(?:/([^/?#]*))?(?:\\?([^#]*))?");
@@ -74,7 +75,7 @@ final class Endpoints {
         files.put(text.split("=")[0], decoded(text.split("=", 2)[1]));
     }
 
-    private static String decoded(String text) {
+    static String decoded(String text) {
         try {
             return URLDecoder.decode(text, UTF_8);
         } catch (IllegalArgumentException error) {
@@ -104,7 +105,12 @@ final class Endpoints {
                     .overrideAuthority("localhost")
                 : Grpc.newChannelBuilder(address, credentials());
             builder.proxyDetector(any -> null).disableRetry().maxInboundMessageSize(Integer.MAX_VALUE);
-            return new Connection(address, builder.build(), shown);
+            if (isUnix && builder instanceof NettyChannelBuilder netty) {
+                netty.withOption(ChannelOption.SO_KEEPALIVE, null); // Netty would warn of it.
+            }
+            return new Connection(address, builder.build(), shown, hint());
+        } catch (FileSystemException error) {
+            throw QuorateException.invalid("the credentials cannot be read: " + error).because(error);
         } catch (IOException error) {
             throw new UnavailableException(error.toString(), Retry.SAFE).because(error);
         }
@@ -119,7 +125,7 @@ final class Endpoints {
                 ? "token: use quorates+grpc://, or set QUORATE_PLAINTEXT_TOKEN=1" : "proxy's secret"));
     }
 
-    private ChannelCredentials credentials() throws IOException {
+    private ChannelCredentials credentials() {
         if (!hasTls) return InsecureChannelCredentials.create();
         String ca = setting(files.get("ca"), "QUORATE_TLS_CA"), key = setting(files.get("key"),
             "QUORATE_TLS_KEY");
@@ -127,8 +133,14 @@ final class Endpoints {
         if (ca == null || (cert == null) != (key == null)) {
             throw QuorateException.invalid("TLS needs the file ca, and both or none of cert and key");
         }
-        var tls = TlsChannelCredentials.newBuilder().trustManager(new File(ca));
-        return (cert == null ? tls : tls.keyManager(new File(cert), new File(key))).build();
+        return Tls.credentials(ca, cert, key);
+    }
+
+    /** What to check if a port takes the connection, but hangs up or speaks no gRPC. */
+    private String hint() {
+        if (!isDirect) return "";
+        return hasTls ? " (is it a --grpc port with TLS, and do ca, cert and key fit and still hold?)"
+            : " (is it a --grpc port? One with TLS needs quorates+grpc://)";
     }
 
     void close() {

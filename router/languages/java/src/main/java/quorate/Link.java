@@ -28,6 +28,8 @@ final class Link {
     static final Executor CALLBACKS = Executors.newCachedThreadPool(daemons("quorate-callback"));
     private static final long START_NANOS = System.nanoTime(), START_MILLIS = System.currentTimeMillis();
     private static final AtomicLong SLEPT = new AtomicLong();
+    /** For so long after a session, new credentials may still be on their way. */
+    private static final long RENEW_MICROS = 3_000_000;
 
     final ScheduledThreadPoolExecutor loop = new ScheduledThreadPoolExecutor(1, daemons("quorate-session"));
     final List<Consumer<Quorate.State>> listeners = new CopyOnWriteArrayList<>();
@@ -41,6 +43,9 @@ final class Link {
     private Session session;
     private boolean willFlush, wasOpen;
     private int failures;
+    private long lostAt;
+    /** Why there is no session; null if there is one. */
+    private volatile String outage;
     volatile Quorate.State state = Quorate.State.SUSPENDED;
     /** The session that is open, or the next one. */
     volatile CompletableFuture<Session> ready = new CompletableFuture<>();
@@ -99,6 +104,12 @@ final class Link {
         }
     }
 
+    QuorateException timedOut() {
+        String why = outage;
+        return why == null ? QuorateException.timedOut()
+            : new TimedOutException("the time limit is over, and there is no session: " + why, Retry.SAFE);
+    }
+
     /** Runs an action on the loop unless the future ends in time. */
     void unless(CompletableFuture<?> future, Duration time, Runnable action) {
         var timer = loop.schedule(action, micros(time), TimeUnit.MICROSECONDS);
@@ -121,6 +132,7 @@ final class Link {
         wasOpen = true;
         failures = 0;
         refusal = null;
+        outage = null;
         ready.complete(session);
         flushSoon();
     }
@@ -130,7 +142,10 @@ final class Link {
         boolean isRefused =
             why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
         session = null;
+        refusal = null;
+        outage = why.getMessage();
         if (ready.isDone()) {
+            lostAt = now();
             CALLBACKS.execute(() -> LOG.log(System.Logger.Level.WARNING,
                 "session lost: " + why.getMessage()));
             ready = new CompletableFuture<>();
@@ -143,7 +158,7 @@ final class Link {
                     Wire.error(why.kind(), "cannot connect: " + String.join("; ", reasons), why.retry));
                 return;
             }
-        } else if (isRefused) {
+        } else if (isRefused && now() - lostAt > RENEW_MICROS) {
             refusal = why;
             drain(waiting, call -> call.finish(why.copy()));
         }

@@ -9,6 +9,7 @@ import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
+import java.net.ConnectException;
 import java.time.Duration;
 import java.util.LinkedHashMap;
 import java.util.Map;
@@ -22,7 +23,7 @@ import java.util.function.Consumer;
 /** One session, on a connection of its own: its pings, its batch stream and its grants. Runs on the loop. */
 final class Session {
     static final int MESSAGE_BYTES = 2 << 20;
-    private static final int UNDER_WAY_BYTES = 32 << 20;
+    private static final int UNDER_WAY_BYTES = 32 << 20, TAKING_BYTES = 20 << 20;
     private static final long OPENING_MICROS = 5_000_000;
     private static final Metadata.Key<byte[]> ERROR =
         Metadata.Key.of("quorate-error-bin", Metadata.BINARY_BYTE_MARSHALLER);
@@ -50,7 +51,7 @@ final class Session {
     private final ClientCall<byte[], byte[]> pings;
     private final Future<?> ticker;
     private ClientCall<byte[], byte[]> batch;
-    private long until, lastId, weight;
+    private long until, lastId, weight, taking;
     volatile boolean isOver;
     /** Null until the session is open. */
     String id;
@@ -89,8 +90,7 @@ final class Session {
             @Override
             public void onClose(Status status, Metadata trailers) {
                 byte[] error = trailers.get(ERROR);
-                String why = status.getDescription() + (status.getCause() == null
-                    ? "" : ": " + status.getCause());
+                String why = reason(status);
                 if (error != null) end.accept(QuorateException.of(Fields.parse(error, null)));
                 else if (status.getCode() == Status.Code.UNIMPLEMENTED) end.accept(QuorateException.invalid(
                     why));
@@ -99,6 +99,13 @@ final class Session {
         }, headers);
         call.request(window);
         return call;
+    }
+
+    private String reason(Status status) {
+        var cause = status.getCause();
+        while (cause != null && cause.getCause() != null) cause = cause.getCause();
+        return String.valueOf(status.getDescription()).split("\n", 2)[0] + (cause == null ? "" : ": " + cause)
+            + (id != null || cause instanceof ConnectException ? "" : connection.hint());
     }
 
     private QuorateException unavailable(String why) {
@@ -145,10 +152,15 @@ final class Session {
         int size = 0;
         for (var calls = queue.iterator(); calls.hasNext(); calls.remove()) {
             var call = calls.next();
+            if (call.waits() && taking > TAKING_BYTES) {
+                call.finish(new OverloadedException("too many calls wait to take or acquire", Retry.SAFE));
+                continue;
+            }
             if (size + call.weight() > MESSAGE_BYTES) break;
             if (weight > UNDER_WAY_BYTES && call.request.session == null) break;
             size += call.weight();
-            weight += call.weight();
+            if (call.waits()) taking += call.weight();
+            else weight += call.weight();
             call.session = this;
             sent.put(call.id = ++lastId, call);
             message.put(Wire.BATCH_REQUEST_CALLS, Codec.FIELDS,
@@ -172,7 +184,8 @@ final class Session {
         for (var one : in.list(Wire.BATCH_RESPONSE_RESULTS, Codec.FIELDS)) {
             var call = sent.remove(one.one(Wire.RESULT_ID, Codec.INT));
             if (call == null) continue;
-            weight -= call.weight();
+            if (call.waits()) taking -= call.weight();
+            else weight -= call.weight();
             call.answered(one.one(Wire.RESULT_RESPONSE, Codec.BYTES), one.optional(Wire.RESULT_ERROR,
                 Codec.ERROR));
         }

@@ -1,0 +1,123 @@
+package quorate;
+
+import static java.nio.charset.StandardCharsets.ISO_8859_1;
+
+import io.grpc.ChannelCredentials;
+import io.grpc.TlsChannelCredentials;
+import java.io.ByteArrayInputStream;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.security.GeneralSecurityException;
+import java.security.cert.CertPathValidatorException;
+import java.security.cert.Certificate;
+import java.security.cert.CertificateFactory;
+import java.security.cert.PKIXBuilderParameters;
+import java.security.cert.PKIXCertPathChecker;
+import java.security.cert.TrustAnchor;
+import java.security.cert.X509CRL;
+import java.security.cert.X509Certificate;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Base64;
+import java.util.Collection;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.regex.Pattern;
+import javax.net.ssl.CertPathTrustManagerParameters;
+import javax.net.ssl.TrustManagerFactory;
+
+/** Reads the files of TLS, and refuses certificates that a list in the CA's file revokes, however old. */
+final class Tls extends PKIXCertPathChecker {
+    private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2;
+    private final CertificateFactory reader;
+    private final List<X509CRL> lists = new ArrayList<>();
+
+    private Tls() throws GeneralSecurityException { reader = CertificateFactory.getInstance("X.509"); }
+
+    static ChannelCredentials credentials(String ca, String cert, String key) {
+        String file = ca;
+        try {
+            var tls = new Tls();
+            var builder =
+                TlsChannelCredentials.newBuilder().trustManager(tls.trust(read(ca)).getTrustManagers());
+            if (cert == null) return builder.build();
+            file = cert + " with " + key;
+            return builder.keyManager(in(read(cert)), in(tls.pkcs8(read(cert), read(key)))).build();
+        } catch (IOException | GeneralSecurityException | IllegalArgumentException error) {
+            throw QuorateException.invalid("cannot read " + file + ": " + error).because(error);
+        }
+    }
+
+    private static byte[] read(String file) throws IOException { return Files.readAllBytes(Path.of(file)); }
+
+    private static InputStream in(byte[] data) { return new ByteArrayInputStream(data); }
+
+    private static List<byte[]> blocks(byte[] pem, String label) {
+        return Pattern.compile("-----BEGIN " + label + "-----([^-]*)").matcher(new String(pem, ISO_8859_1))
+            .results().map(found -> Base64.getMimeDecoder().decode(found.group(1))).toList();
+    }
+
+    private List<X509Certificate> certificates(byte[] pemOrDer) throws GeneralSecurityException {
+        var found = new ArrayList<X509Certificate>();
+        var blocks = blocks(pemOrDer, "CERTIFICATE");
+        for (byte[] one : blocks.isEmpty() ? List.of(pemOrDer) : blocks) {
+            found.add((X509Certificate) reader.generateCertificate(in(one)));
+        }
+        return found;
+    }
+
+    private TrustManagerFactory trust(byte[] ca) throws GeneralSecurityException {
+        var anchors = new HashSet<TrustAnchor>();
+        for (var one : certificates(ca)) anchors.add(new TrustAnchor(one, null));
+        for (byte[] one : blocks(ca, "X509 CRL")) lists.add((X509CRL) reader.generateCRL(in(one)));
+        var rules = new PKIXBuilderParameters(anchors, null);
+        rules.setRevocationEnabled(false); // Java's own check wants a fresh list from every CA.
+        rules.addCertPathChecker(this);
+        var factory = TrustManagerFactory.getInstance("PKIX");
+        factory.init(new CertPathTrustManagerParameters(rules));
+        return factory;
+    }
+
+    /** Java reads only PKCS #8, which is a key of SEC 1 or PKCS #1 behind the name of its algorithm. */
+    private byte[] pkcs8(byte[] cert, byte[] key) throws GeneralSecurityException {
+        var bare = blocks(key, "(?:EC|RSA) PRIVATE KEY");
+        if (bare.isEmpty()) return key;
+        byte[] open = certificates(cert).get(0).getPublicKey().getEncoded();
+        int start = open[1] < 0 ? 2 + (open[1] & 0x7f) : 2;
+        byte[] algorithm = Arrays.copyOfRange(open, start, start + 2 + open[start + 1]);
+        byte[] whole = der(SEQUENCE, der(INTEGER, new byte[1]), algorithm, der(OCTETS, bare.get(0)));
+        return "-----BEGIN %1$s-----\n%2$s\n-----END %1$s-----\n"
+            .formatted("PRIVATE KEY", Base64.getEncoder().encodeToString(whole)).getBytes(ISO_8859_1);
+    }
+
+    private static byte[] der(int tag, byte[]... parts) {
+        int size = Arrays.stream(parts).mapToInt(part -> part.length).sum();
+        var out = new ByteArrayOutputStream();
+        out.write(tag);
+        if (size > 127) out.write(size > 255 ? 0x82 : 0x81);
+        if (size > 255) out.write(size >> 8);
+        out.write(size);
+        for (byte[] part : parts) out.writeBytes(part);
+        return out.toByteArray();
+    }
+
+    @Override
+    public void check(Certificate shown, Collection<String> extensions) throws CertPathValidatorException {
+        if (lists.stream().anyMatch(list -> list.isRevoked(shown))) {
+            throw new CertPathValidatorException("the node's certificate was revoked");
+        }
+    }
+
+    @Override
+    public void init(boolean forward) {}
+
+    @Override
+    public boolean isForwardCheckingSupported() { return true; }
+
+    @Override
+    public Set<String> getSupportedExtensions() { return Set.of(); }
+}
