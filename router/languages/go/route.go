@@ -191,7 +191,7 @@ func (r *route) hint(err error) string {
 	return " (is it a --grpc port? One with TLS needs quorates+grpc://)"
 }
 
-var hangUp = regexp.MustCompile("draining|preface|EOF|reset|broken pipe|ALPN|first record|remote error")
+var hangUp = regexp.MustCompile("draining|preface|frame|EOF|reset|broken pipe|ALPN|first record|remote error")
 
 // child is a proxy that the client has started. It ends when its input is closed, so also with the program.
 type child struct {
