@@ -137,7 +137,7 @@ class Batch:
                         self._finish(call, b"", described(error))
                     if call.is_given_up:  # Its outcome came first, but the scope is used up.
                         break
-                    if calls and invoker.is_read:
+                    if calls and invoker.is_read and self._exchange.unsent_bytes > UNREAD_BYTES_MAX:
                         await self._exchange.drained()
             if scope.cancelled_caught:
                 self._finish(call, b"", cancelled(is_undone=call.invoker.is_undone))

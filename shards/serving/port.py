@@ -236,11 +236,12 @@ class Port:
             return
         fail = partial(link.connection.fail, call)
         what = f"the call {call.path.decode('latin-1')}"
-        with Contained(what, partial(fail, Status.INTERNAL, FAILED)), trio.CancelScope() as limit:
-            limit.deadline = trio.current_time() + call.request.timeout_s
-            call.cancel = limit.cancel
+        limit = trio.CancelScope(deadline=trio.current_time() + call.request.timeout_s)
+        call.cancel = limit.cancel
+        with Contained(what, partial(fail, Status.INTERNAL, FAILED)):
             try:
-                await work()
+                with limit:  # It takes the cancellation out of a group that also has a failure.
+                    await work()
             except Exception as error:
                 failure = failure_in(error)
                 if failure is None:

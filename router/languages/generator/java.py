@@ -81,12 +81,30 @@ public void work(Duration retryIn, Consumer<Task<V>> worker, Option... options) 
     "Membership": """\
 /**
  * Receives one message after another, and acknowledges each with the handler's reply, until an interrupt, an
- * error or the membership's end stops that with an exception.
+ * error or the membership's end stops that with an exception. If a message does not fit the type, or a reply
+ * cannot be sent, that is logged, and the message is acknowledged without a reply.
  */
 public void serve(Function<V, V> handler) {
+    java.util.function.BiConsumer<Message<?>, QuorateException> skip = (message, error) -> {
+        Link.LOG.log(System.Logger.Level.WARNING, "message " + message.number() + " gets no reply", error);
+        acknowledge(message.number());
+    };
     while (true) {
-        var message = receive();
-        acknowledge(message.number(), Option.reply(handler.apply(message.value())));
+        Message<V> message;
+        try {
+            message = receive();
+        } catch (UnreadableException error) {
+            if (!(error.partial() instanceof Message<?> unread)) throw error;
+            skip.accept(unread, error);
+            continue;
+        }
+        V reply = handler.apply(message.value());
+        try {
+            acknowledge(message.number(), Option.reply(reply));
+        } catch (QuorateException error) {
+            if (error.retry() != Retry.NEVER || !isValid()) throw error;
+            skip.accept(message, error);
+        }
     }
 }
 """,
