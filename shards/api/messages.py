@@ -39,24 +39,25 @@ Read = Callable[[Any], Any]
 Write = Callable[[Any, Holder], Any]
 
 
-def describe(*, raw_targets: bool = False) -> Any:
-    """The specification as a file descriptor. Raw targets stay bytes, by which sessions cache handles."""
+def describe(*, is_raw: bool = False) -> Any:
+    """The specification as a file descriptor. In the raw one, targets stay bytes, by which sessions cache
+    handles, and a union keeps all its fields: a `oneof` would silently drop all but the last."""
     file = descriptor_pb2.FileDescriptorProto(
         name="quorate/v1/quorate_generated.proto", package=PACKAGE, syntax="proto3"
     )
     for message in SCHEMA.messages.values():
         made = file.message_type.add(name=message.name)
-        if message.role == "union":
+        if is_oneof := message.role == "union" and not is_raw:
             made.oneof_decl.add(name="kind")
         for field in message.fields:
             label = _Type.LABEL_REPEATED if field.label in ("list", "dict") else _Type.LABEL_OPTIONAL
             one = made.field.add(name=field.name, number=field.number, label=label)
-            if field.type in SCALARS or (raw_targets and SCHEMA.messages[field.type].role == "target"):
+            if field.type in SCALARS or (is_raw and SCHEMA.messages[field.type].role == "target"):
                 one.type = _Type.Type.Value(f"TYPE_{SCALARS.get(field.type, 'bytes').upper()}")
             else:
                 one.type, one.type_name = _Type.TYPE_MESSAGE, f".{PACKAGE}.{field.type}"
             if field.label == "optional":
-                if message.role != "union":
+                if not is_oneof:
                     one.proto3_optional = True
                     made.oneof_decl.add(name=f"_{field.name}")
                 one.oneof_index = len(made.oneof_decl) - 1
@@ -72,7 +73,7 @@ def describe(*, raw_targets: bool = False) -> Any:
 
 
 _POOL: Final = descriptor_pool.DescriptorPool()
-_POOL.Add(describe(raw_targets=True))
+_POOL.Add(describe(is_raw=True))
 
 
 @cache
@@ -141,11 +142,17 @@ def _message_reader(name: str) -> Read:
     if described.role == "pair":
         return lambda message: tuple(read(message).values())
     if described.role == "union":
-        return lambda message: next(iter(read(message).values()), None)
+        return lambda message: _only(name, read(message))
     if described.role == "session":
         return read
     kind = getattr(import_module("quorate"), name)
     return lambda message: kind(**read(message))
+
+
+def _only(name: str, given: dict[str, Any]) -> Any:
+    if len(given) != 1:
+        raise ValueError(f"a {name} needs exactly one of its fields, but has {' and '.join(given) or 'none'}")
+    return given.popitem()[1]
 
 
 def _level(
@@ -154,7 +161,7 @@ def _level(
     if causal is not None:
         return Causal(Position.parse(causal.partition("+")[0]) if causal else None)
     if stale is not ABSENT:
-        return Stale(stale)
+        return SEQUENTIAL if stale is None else Stale(stale)
     return SEQUENTIAL if sequential else LINEARIZABLE
 
 

@@ -14,7 +14,7 @@ import pytest
 
 import quorate.blocking
 from quorate.primitives.wire.codec import encode_value
-from quorate.router.languages.schema import FILE, camel, load
+from quorate.router.languages.schema import camel, load
 from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S
 from tests.languages.api import SECRET, proxy
@@ -57,7 +57,7 @@ def test_the_scenario_holds(start, name):
 
 @long
 def test_values_are_stored_as_the_vectors_say(start, node):
-    vectors = json.loads(FILE.with_name("values.json").read_text())
+    vectors = json.loads((ROOT / "router/languages/values.json").read_text())
     with proxy(node.url) as at, start("values", QUORATE_PROXY=at.address, QUORATE_PROXY_SECRET=SECRET) as one:
         one.wait()
     with quorate.blocking.connect(node.url, namespace="values") as client:

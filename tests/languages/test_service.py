@@ -14,6 +14,7 @@ import quorate.blocking
 from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.codec import encode_value as cbor
 from quorate.router.grpc.status import Status
+from quorate.shards.api.messages import encode
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -140,6 +141,13 @@ def test_a_transaction_takes_effect_as_a_whole_with_its_grants(api, python):
     finish(0)
     shop = python.together("shop")
     assert (shop.counter("stock").get(), shop.work_queue("jobs").stats().completed) == (7, 1)
+
+
+def test_a_step_of_two_kinds_is_refused_and_not_cut_to_one(api):
+    both = {"put": {"key": cbor(1), "value": cbor(1)}, "get": {"key": cbor(1)}}
+    request = encode("KvServiceTransactRequest", target=encode("KvTarget", name="k"), then=[both])
+    batch = Stream(api, "Session.Batch").send(calls=[{**packed("Kv.Transact"), "request": request}])
+    assert "has put and get" in results(batch, 1)[0].error.message
 
 
 def test_a_deposed_leader_hears_it_without_a_ping(api, python):

@@ -239,7 +239,8 @@ class Reader:
                 field = self._field(kind.__name__, ast.unparse(one.target), one.annotation, variables)
                 if one.value is not None and ast.literal_eval(one.value):  # Absent is not the same as zero.
                     field.label = "optional"
-                field.doc = comment(ast.literal_eval(below.value)) if isinstance(below, ast.Expr) else ""
+                text = ast.literal_eval(below.value) if isinstance(below, ast.Expr) else ""
+                field.doc = rules.DOCS.get(f"{name}.{field.name}") or comment(text)
                 message.fields.append(field)
         return name
 

@@ -75,6 +75,11 @@ DOCS: Final = {
     "Client": "Calls that concern no single primitive.",
     "ReadLock": "The side of a read-write lock that many readers hold together.",
     "WriteLock": "The side of a read-write lock that one writer holds alone.",
+    "EtcdCheck.target": "0: the version, 1: the creating revision, 2: the revision, 3: value, 4: lease.",
+    "EtcdCheck.relation": "0: equal, 1: greater, 2: less, 3: not equal.",
+    "EtcdPut.flags": "Added up. 1: return the previous entry, 2: keep the value, 4: keep the lease.",
+    "EtcdDelete.flags": "1: return the previous entries.",
+    "EtcdRange.flags": "Added up. 1: only keys, 2: only the count, 4: in reverse, 8: without a count.",
     "Client.transact": (
         "Makes up to 64 calls at one moment, all of them or none, and returns the result of each. All "
         "primitives have the same key `together`, or all steps use one primitive without partitions. No step "

@@ -2247,8 +2247,10 @@ func getEtcdEntry(m field, it *EtcdEntry) {
 type EtcdCheck struct {
 	Key []byte
 
+	// 0: the version, 1: the creating revision, 2: the revision, 3: value, 4: lease.
 	Target int64
 
+	// 0: equal, 1: greater, 2: less, 3: not equal.
 	Relation int64
 
 	Number int64
@@ -2297,7 +2299,7 @@ type EtcdPut struct {
 
 	Lease int64
 
-	// See EtcdFlag.
+	// Added up. 1: return the previous entry, 2: keep the value, 4: keep the lease.
 	Flags int64
 }
 
@@ -2317,6 +2319,7 @@ type EtcdDelete struct {
 	// Empty: only WithKey; b"\0": to the last key; otherwise the range ends before this key.
 	RangeEnd []byte
 
+	// 1: return the previous entries.
 	Flags int64
 }
 
@@ -2341,6 +2344,7 @@ type EtcdRange struct {
 	// The most entries to return; 0: all.
 	Limit int64
 
+	// Added up. 1: only keys, 2: only the count, 4: in reverse, 8: without a count.
 	Flags int64
 
 	MinMod int64

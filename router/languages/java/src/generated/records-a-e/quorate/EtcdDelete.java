@@ -6,6 +6,8 @@ package quorate;
  *
  * @param rangeEnd Empty: only <code>key</code>; <code>b"&#92;0"</code>: to the last key; otherwise
  * the range ends before this key.
+ *
+ * @param flags 1: return the previous entries.
  */
 public record EtcdDelete(
     byte[] key,

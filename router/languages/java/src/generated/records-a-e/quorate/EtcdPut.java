@@ -4,7 +4,7 @@ package quorate;
 /**
  * Sets an entry.
  *
- * @param flags See <code>EtcdFlag</code>.
+ * @param flags Added up. 1: return the previous entry, 2: keep the value, 4: keep the lease.
  */
 public record EtcdPut(
     byte[] key,

@@ -9,6 +9,8 @@ package quorate;
  * @param revision Read as it was at that revision; 0: now.
  *
  * @param limit The most entries to return; 0: all.
+ *
+ * @param flags Added up. 1: only keys, 2: only the count, 4: in reverse, 8: without a count.
  */
 public record EtcdRange(
     byte[] key,
