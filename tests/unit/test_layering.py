@@ -61,6 +61,8 @@ REPLICATED: Final = ("primitives/replicated/*", "primitives/host/*", "primitives
 SHARED: Final = ("primitives/wire/*", "primitives/types/*/wire.py", "primitives/types*/__init__.py")
 """The three sides of ``primitives``."""
 LOOSE_FILES_MAX: Final = 25
+BUILT: Final = {"__pycache__", "target"}
+"""Folders that Python and Maven fill."""
 
 
 class Import(NamedTuple):
@@ -267,7 +269,7 @@ def test_no_folder_has_too_many_loose_files() -> None:
     files = Counter(
         path.parent for folder in (*BELOW, "docs", "examples") if folder != "bench"
         for path in (ROOT / folder).rglob("*")
-        if path.is_file() and path.name != "__init__.py" and "__pycache__" not in path.parts
+        if path.is_file() and path.name != "__init__.py" and BUILT.isdisjoint(path.relative_to(ROOT).parts)
     )
     assert {folder: count for folder, count in files.items() if count > LOOSE_FILES_MAX} == {}
 
