@@ -47,7 +47,7 @@ async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exch
                         continue
                     if (now := events.position) is not None:
                         position, seen = now, 0
-                    sent = seen
+                    sent = 0 if position is None else seen  # A listing has nothing to count from.
                     send(event if is_change or wants_progress else None)
                     await pace.keep(exchange)
                     await exchange.drained()

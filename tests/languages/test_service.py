@@ -216,6 +216,13 @@ def test_a_new_watch_repeats_no_write_that_its_session_has_completed(quorate_url
         api.close()
 
 
+def test_the_end_of_an_initial_listing_comes_with_a_position(api, python):
+    python.map("m").put_many({1: 1, 2: 2})
+    seen = list(islice(events(api.begin("Map.Watch", "m", initial=True, progress=True)), 3))
+    assert [one.result.kind for one in seen] == ["listed", "listed", "progress"]
+    assert seen[-1].position
+
+
 def test_a_consumer_is_done_only_with_the_entries_that_it_has_asked_beyond(api, python):
     python.log("l").append_many(["a", "b"])
     entries = api.begin("Log.Consume", "l", consumer="c")
