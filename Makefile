@@ -31,7 +31,7 @@ PYTHON ?= $(or $(PREFERRED_PYTHON),$(FIRST_PYTHON))
 VENV := .venv
 FAST := .venv-fast
 SOURCES := $(shell find quorate ops bench shards router raftgroup primitives -name "*.py" -o -path "*/assets/*" \
-	-o -name "*.generated.json" -o -name "*.proto")
+	-o -name "*.generated.json" -o -name "*.proto" -o -name "*.sql")
 BIN = $(VENV)/bin
 # Says that dist/ has the wheel, with or without profile-guided optimization.
 WHEEL := dist/.built$(if $(PGO),-profiled)

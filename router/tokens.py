@@ -27,11 +27,20 @@ TOKEN_BYTES_MAX: Final = 200
 HEAD: Final = "quorate"
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """A token as ``quorate token create`` makes it, whole or cut off."""
+_PASSWORD: Final = re.compile(
+    r"(postgres[\w+]{0,16}://[^\s:/@]{0,63}:)(?!PASSWORD@)\S{1,200}(?=@)|(\bpassword=)[^\s&]+", re.IGNORECASE
+)
+"""The password in the URL of a database, or in a list of its parameters."""
 
 
 def without_secrets(text: str) -> str:
-    """The text for a log: of each token in it, only the id is left."""
-    return _SECRET.sub("\\1…", text)
+    """The text for a log: of each token in it, only the id is left, and nothing of a database's password."""
+    return _SECRET.sub("\\1…", without_passwords(text))
+
+
+def without_passwords(text: str) -> str:
+    """The text without the password in the URL of a database, which may have been typed anywhere."""
+    return _PASSWORD.sub("\\1\\2…", text)
 
 
 def split_token(token: str) -> tuple[str, str]:

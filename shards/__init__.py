@@ -16,6 +16,7 @@ The folders in their order: each one imports only those above it.
 - ``admin/``: operators' requests
 - ``engine/``: the round
 - ``process/``: configuration, log and certificates of the process
+- ``database/``: the journal in PostgreSQL, for a cluster without disks of its own
 - ``peers/``: connections to other nodes
 - ``monitoring/``: metrics, health checks and the dashboard
 - ``serving/``: a port for gRPC

@@ -23,7 +23,7 @@ class NodeProcess:
 
     def __init__(
         self, arguments: Sequence[str], log: Path, *, until_eof: bool = True, code: Path = CODE,
-        folder: Path | None = None,
+        folder: Path | None = None, log_level: str = "error",
     ) -> None:
         """``log``: its standard error is appended there. ``until_eof``: it ends with this process, however
         that ends. ``code``: where the packages are that it runs. ``folder``: its working directory."""
@@ -33,7 +33,7 @@ class NodeProcess:
         with log.open("ab") as errors:
             self._log_start: Final = errors.tell()
             self.process: Final = subprocess.Popen(
-                [*COMMAND, "serve", *arguments, "--log-level", "error", *more],
+                [*COMMAND, "serve", *arguments, "--log-level", log_level, *more],
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, env=environment(code),
                 cwd=folder,
             )
@@ -52,6 +52,13 @@ class NodeProcess:
                 raise RuntimeError(f"the node {reason}: {self.last_words()}")
             self._output += data
         return self._output.decode()
+
+    def last_line(self) -> str:
+        """The last whole line that the node has printed so far; empty if there is none."""
+        stdout = cast(IO[bytes], self.process.stdout)
+        while select.select([stdout], [], [], 0)[0] and (data := os.read(stdout.fileno(), 4096)):
+            self._output += data
+        return self._output.rpartition(b"\n")[0].rpartition(b"\n")[2].decode()
 
     def said(self) -> str:
         """Its standard error so far."""

@@ -18,7 +18,7 @@ from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, HardState, Index, Membership, ReplicaId, Term
 from quorate.shards.ports.store import Batch, ReplicaIdentity, StateView, StoreDamaged, StoredReplica
-from quorate.shards.store.log_times import LogTimes
+from quorate.shards.store.log_times import LogTimes, MemoryNotes
 
 _RowsByState = dict[tuple[GroupId, int], dict[bytes, bytes | None]]
 """By group and epoch: rows to set, and with None those to remove."""
@@ -181,22 +181,6 @@ def _check_hard_state(group: GroupId, former: HardState | None, state: HardState
         raise InvariantViolation(f"group {group}: the stored hard state goes back from {former} to {state}")
     if state.term == former.term and former.vote not in (0, state.vote):
         raise InvariantViolation(f"group {group}: a second vote in one term, {state} after {former}")
-
-
-class MemoryNotes:
-    """See :class:`quorate.shards.store.log_times.Notes`."""
-
-    __slots__ = ("_data",)
-
-    def __init__(self) -> None:
-        self._data = bytearray()
-
-    def read(self, at: int, size: int) -> bytes:
-        return bytes(self._data[at : at + size])
-
-    def write(self, at: int, data: bytes) -> None:
-        self._data.extend(bytes(max(0, at - len(self._data))))
-        self._data[at : at + len(data)] = data
 
 
 class Disk:

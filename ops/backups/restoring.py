@@ -184,30 +184,36 @@ def restore(path: Path, data: Path, name: str, wishes: Wishes) -> tuple[Summary,
 
 
 def _restore(path: Path, directory: StoreDirectory, wishes: Wishes) -> tuple[Summary, Restored]:
-    reading = Reading(path)
     store = RocksStore.open(directory)
     try:
-        restoring = Restoring(store, partial(time.sleep, _PAUSE_S))
-        for group, rows in reading.steps():
-            if rows:
-                restoring.add(group.group, rows)
-            else:
-                restoring.begin(group.group)
-        summary = reading.summary()
-        now_s = int(time.time())
-        cluster_id = successor_id(bytes.fromhex(summary.cluster), now_s * 1000)
-        restored = restoring.finish(
-            directory.name, directory.store_id, cluster_id, int(summary.time), now_s, wishes
-        )
+        summary, restored, admission = fill(path, store, directory.name, directory.store_id, wishes)
         store.sync()
     finally:
         store.close()
-    node, replica = NodeId(restored.node), ReplicaId(restored.replica)
-    info = NodeInfo(node, directory.name, "", "", directory.store_id)
-    admission = Admission(restored.cluster_id, node, replica, ((replica, node),), (info,))
     directory.raise_level(LEVEL)
-    directory.record_admission(encode_admission(admission))
+    directory.record_admission(admission)
     return summary, restored
+
+
+def fill(
+    path: Path, store: RocksStore, name: str, store_id: bytes, wishes: Wishes
+) -> tuple[Summary, Restored, bytes]:
+    """Fills an empty store from a backup, for the node ``name``. Also returns the node's admission to its
+    cluster. Raises :class:`BackupDamaged`, :class:`StoreDamaged` and :class:`StoreFailed`."""
+    reading, restoring = Reading(path), Restoring(store, partial(time.sleep, _PAUSE_S))
+    for group, rows in reading.steps():
+        if rows:
+            restoring.add(group.group, rows)
+        else:
+            restoring.begin(group.group)
+    summary = reading.summary()
+    now_s = int(time.time())
+    cluster_id = successor_id(bytes.fromhex(summary.cluster), now_s * 1000)
+    restored = restoring.finish(name, store_id, cluster_id, int(summary.time), now_s, wishes)
+    node, replica = NodeId(restored.node), ReplicaId(restored.replica)
+    info = NodeInfo(node, name, "", "", store_id)
+    admission = Admission(restored.cluster_id, node, replica, ((replica, node),), (info,))
+    return summary, restored, encode_admission(admission)
 
 
 def _remove_unfinished(data: Path) -> None:

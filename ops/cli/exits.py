@@ -22,6 +22,7 @@ from quorate.primitives.errors import (
     Unavailable,
 )
 from quorate.router.lines import ERROR, NOTICE, write_line
+from quorate.router.tokens import without_passwords
 
 DONE: Final = 0
 FAILED: Final = 1
@@ -60,7 +61,7 @@ class UsageError(Failure):
 
 def notice(text: str, priority: int = NOTICE) -> None:
     """Prints ``quorate: text`` to standard error, or drops it if that would fail or block."""
-    write_line(sys.stderr, f"quorate: {text}", priority)
+    write_line(sys.stderr, f"quorate: {without_passwords(text)}", priority)
 
 
 def done_if(is_found: object, otherwise: str) -> int:

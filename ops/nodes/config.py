@@ -18,6 +18,7 @@ from quorate.ops.backups.plan import Plan, parse_plan
 from quorate.ops.cli.exits import Failure
 from quorate.ops.cli.logs import Level
 from quorate.ops.cli.values import parse_seconds
+from quorate.ops.nodes.database import check_schema, check_url, url_of_environment
 from quorate.ops.nodes.own_address import own_address
 from quorate.primitives.errors import QuorateError
 from quorate.primitives.types.etcd.wire import LARGE_WIDTH_MAX
@@ -28,11 +29,16 @@ from quorate.router.tls.certificates import Tls
 from quorate.shards.peers.founding import NODES_MAX
 from quorate.shards.peers.membership import LABELS_MAX
 from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.process.config import EtcdSettings, TlsVersion
+from quorate.shards.process.config import DatabaseConfig, EtcdSettings, TlsVersion
 from quorate.shards.process.logs import log
 
 Leaders = Literal["spread", "together"]
 """Whether each node leads a share of the groups, or one node leads them all."""
+Failover = Literal["checked", "lossless"]
+"""Whether a failover of the database may have lost writes."""
+TAKEOVER_S: Final = 2.0
+TAKEOVER_MIN_S: Final = 1.0
+"""The active process writes at least twice in this time."""
 GROUPS_DEFAULT: Final = 16
 GROUPS_MAX: Final = SLOTS
 """Each group needs a slot."""
@@ -104,6 +110,10 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     slow_ms: int | None = None
     tracing: bool | None = None
     log_level: Level | None = None
+    database: str | None = None
+    database_schema: str | None = None
+    database_failover: Failover | None = None
+    takeover: str | float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,6 +166,8 @@ class Settings:
     """Memory for the caches of all groups and of the store together."""
     etcd_settings: EtcdSettings = field(default_factory=EtcdSettings)
     grpc: Address | None = None
+    database: DatabaseConfig | None = None
+    """The database that keeps the data; then ``data`` means nothing. None: the nodes' disks keep it."""
 
 
 def merge(flags: Options, file: Options | None) -> Options:
@@ -166,6 +178,13 @@ def merge(flags: Options, file: Options | None) -> Options:
     return msgspec.structs.replace(file, **given)
 
 
+def with_environment(options: Options) -> Options:
+    """``options`` with the database in ``QUORATE_DATABASE``, unless they name one, or other nodes."""
+    if options.database is not None or options.cluster or options.join or options.peer:
+        return options
+    return msgspec.structs.replace(options, database=url_of_environment())
+
+
 def as_flags(options: Options) -> tuple[str, ...]:
     """The words of a command line for options that each have one value."""
     values = ((one.encode_name, getattr(options, one.name)) for one in msgspec.structs.fields(options))
@@ -174,8 +193,12 @@ def as_flags(options: Options) -> tuple[str, ...]:
 
 def settings(options: Options) -> Settings:
     """Checks ``options`` and adds defaults. Raises Failure."""
-    name = check_node_name(_required(options.name, "name"))
-    data = data_directory(_required(options.data, "data"), Path())
+    database = _database(options)
+    if database is None:
+        name = check_node_name(_required(options.name, "name"))
+        data = data_directory(_required(options.data, "data"), Path())
+    else:
+        name, data = (options.name and check_node_name(options.name)) or "", Path()
     listen = parse_address(_required(options.listen, "listen"), "listen")
     cluster = _cluster(options.cluster)
     if cluster and name not in cluster:
@@ -207,6 +230,7 @@ def settings(options: Options) -> Settings:
         advertise = _advertised(listen._replace(port=port), cluster.get(name, peer))
         if given is not None:
             log.warning(f"clients cannot connect to --advertise {given}; advertising {advertise} instead")
+    name = name or str(advertise)
     if not cluster:
         # No other node uses this address. Port 0 means none.
         cluster = {name: Address(advertise.host, 0) if peer is None else _reachable(peer, advertise.host)}
@@ -227,7 +251,30 @@ def settings(options: Options) -> Settings:
         None if options.audit is None else Path(options.audit).expanduser(), bool(options.tracing),
         bool(options.allow_token_only),
         _within(options.cache_mib, CACHE_MIB_DEFAULT, CACHE_MIB_MAX, "cache-mib"), etcd_settings(options),
-        grpc,
+        grpc, database,
+    )
+
+
+def _database(options: Options) -> DatabaseConfig | None:
+    """Checks the options for a database. Raises Failure."""
+    if options.database is None:
+        for flag in ("database_schema", "database_failover", "takeover"):
+            if getattr(options, flag) is not None:
+                raise Failure(f"--{flag.replace('_', '-')} needs --database")
+        return None
+    for flag in ("cluster", "join", "peer", "spare", "replicas", "leaders"):
+        if getattr(options, flag) not in (None, False):
+            raise Failure(
+                f"--{flag} is for Raft nodes; with --database, the database keeps the only copy, and each "
+                "process that is started with it becomes a standby: leave one of them out"
+            )
+    takeover_s = _seconds(options.takeover, "takeover") or TAKEOVER_S
+    if takeover_s < TAKEOVER_MIN_S:
+        raise Failure(f"--takeover {options.takeover}: expected at least {TAKEOVER_MIN_S:g}s")
+    return DatabaseConfig(
+        check_url(options.database), check_schema(options.database_schema), takeover_s,
+        options.database_failover == "lossless",
+        data_directory(options.data, Path()) if options.data else None,
     )
 
 

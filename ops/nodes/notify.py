@@ -39,7 +39,9 @@ class ServiceManager:
         self._status = ""
         self._has_failed = False
 
-    async def report(self, ready: trio.Event, waits_for: Callable[[], str], serving: str) -> None:
+    async def report(
+        self, ready: trio.Event, waits_for: Callable[[], str], serving: Callable[[], str]
+    ) -> None:
         """Reports the node's state until cancelled: that it is ``ready``, what it ``waits_for``, and to the
         watchdog that the event loop runs. A loop that hangs sends nothing, so the node is restarted."""
         if self._address is None:
@@ -47,7 +49,7 @@ class ServiceManager:
         has_reported = False
         while True:
             needed = waits_for()
-            status = f"waiting for {needed}" if needed else serving
+            status = f"waiting for {needed}" if needed else serving()
             if ready.is_set() and not has_reported:
                 has_reported = True
                 await self.tell("READY=1", status=status)

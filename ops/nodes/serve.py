@@ -7,6 +7,8 @@ import signal
 import sys
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
+from typing import Final
 
 import trio
 
@@ -16,10 +18,14 @@ from quorate.ops.cli.signals import end_of_input, received
 from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.router.lines import write_line
-from quorate.shards.node.node import run_node
+from quorate.shards.monitoring.measured import OnDatabase
+from quorate.shards.node.node import RunningNode, run_node
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.process.config import NodeConfig, NodeFailed, NodeRemoved, StartError
 from quorate.shards.process.faults import keep_running
+
+ROLE_S: Final = 0.1
+"""How often a process on a database checks whether its role has changed."""
 
 
 def node_config(settings: Settings) -> NodeConfig:
@@ -58,25 +64,26 @@ async def run(
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_until_signal, nursery.cancel_scope, manager, ended)
-            await manager.tell(status=f"opening {settings.data}")
             if until_eof:
                 nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
-            running = await nursery.start(run_node, node_config(settings))
-            serving = f"serving clients at {settings.advertise}"
+            beside = partial(_beside, settings, served)
+            if settings.database is None:
+                await manager.tell(status=f"opening {settings.data}")
+                running = await nursery.start(run_node, node_config(settings))
+                nursery.start_soon(beside, running)
+                ready, waits_for = running.ready, running.waits_for
+                serving = partial(_serving, settings, None)
+            else:
+                from quorate.shards.node.on_database import run_on_database  # which other nodes need not load
+
+                run_it = partial(run_on_database, node_config(settings), settings.database, beside)
+                process = await nursery.start(run_it)
+                ready, waits_for = trio.Event(), partial(_database_needs, process)
+                serving = partial(_serving, settings, process)
+                nursery.start_soon(_tell_roles, settings, process, ready)
             nursery.start_soon(
-                keep_running, "telling the service manager", manager.report, running.ready, running.waits_for,
-                serving,
+                keep_running, "telling the service manager", manager.report, ready, waits_for, serving
             )
-            await running.ready.wait()
-            write_line(sys.stdout, f"ready: {settings.advertise}")
-            if served is not None:
-                nursery.start_soon(keep_running, "the work beside the node", served)
-            if settings.backup is not None:
-                schedule = Schedule(
-                    settings.backup, settings.name, str(settings.advertise), running.cluster, settings.tls
-                )
-                running.cluster.saves_backups = True
-                nursery.start_soon(keep_running, "the scheduled backup", schedule.run)
     except (StartError, NodeFailed, BaseExceptionGroup) as error:
         found = leaf(error)
         if isinstance(found, NodeRemoved):
@@ -90,6 +97,44 @@ async def run(
         raise
     await manager.tell(status="stopped")
     return INTERRUPTED if ended == [signal.SIGINT] else DONE
+
+
+async def _beside(
+    settings: Settings, served: Callable[[], Awaitable[None]] | None, running: RunningNode
+) -> None:
+    """What runs beside the node from when it serves."""
+    await running.ready.wait()
+    write_line(sys.stdout, f"ready: {settings.advertise}")
+    async with trio.open_nursery() as nursery:
+        if served is not None:
+            nursery.start_soon(keep_running, "the work beside the node", served)
+        if settings.backup is not None:
+            schedule = Schedule(settings.backup, running.name, running.address, running.cluster, settings.tls)
+            running.cluster.saves_backups = True
+            nursery.start_soon(keep_running, "the scheduled backup", schedule.run)
+
+
+async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event) -> None:
+    """Prints a line whenever the process becomes a standby. It is ``ready`` once its cache is loaded."""
+    role = ""
+    while True:
+        former, role = role, process.role
+        if role != "loading":
+            ready.set()
+        if role == "standby" != former:
+            write_line(sys.stdout, f"standby: {settings.advertise}")
+        await trio.sleep(ROLE_S)
+
+
+def _database_needs(process: OnDatabase) -> str:
+    if process.problem:
+        return f"the database ({process.problem})"
+    return "its cache to be loaded" if process.role == "loading" else ""
+
+
+def _serving(settings: Settings, process: OnDatabase | None) -> str:
+    is_standby = process is not None and process.role == "standby"
+    return "standing by" if is_standby else f"serving clients at {settings.advertise}"
 
 
 async def _until_signal(scope: trio.CancelScope, manager: ServiceManager, ended: list[int]) -> None:

@@ -354,7 +354,7 @@ class ClientDriver(ABC):
         requests.failed(connection, reason, is_refused=is_refused)
         core.disconnected(now_ms, connection)
         self.wake()
-        if not core.is_connected and self._closed is None:
+        if not core.is_connected and self._closed is None and not requests.awaits_standby:
             self._outages.failed(now_ms, requests.failures, is_refused=requests.is_refused)
 
     # --- The end --------------------------------------------------------------------------------------

@@ -14,20 +14,20 @@ from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.session.routes import NodeLink
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
-from quorate.router.wire.connection import accept_welcome, decode_refused, decode_welcome
+from quorate.router.wire.connection import Seen, accept_welcome, decode_refused, decode_welcome
 from quorate.router.wire.frames import FrameKind, malformed
 
 _FATAL: Final = frozenset(("version", "protocol"))
 """Codes of refusals that a retry cannot change."""
-
-
 _DENIED: Final = "denied"
+SEEN_GROUPS_MAX: Final = 32
+BOOTS_MAX: Final = 4
 
 
 class ClusterUpdates:
     """Applies news about the cluster to calls and watches."""
 
-    __slots__ = ("_cluster_id", "_connections", "_context", "_dispatcher", "_watches")
+    __slots__ = ("_boot_ids", "_cluster_id", "_connections", "_context", "_dispatcher", "_watches")
 
     def __init__(
         self, context: SessionContext, connections: Connections, dispatcher: Dispatcher, watches: Watches
@@ -38,6 +38,16 @@ class ClusterUpdates:
         self._watches: Final = watches
         self._cluster_id: bytes | None = None
         """From the first WELCOME."""
+        self._boot_ids: list[bytes] = []
+        """From the last WELCOMEs."""
+
+    def seen(self) -> Seen | None:
+        """What to tell a node in a greeting. The node of a database checks that it has lost none of it."""
+        if self._cluster_id is None or not self._connections.routes.is_of_one_node:
+            return None
+        groups = sorted(self._dispatcher.groups.values(), key=lambda group: -group.used_ms)
+        revisions = [(int(group.group), group.seen) for group in groups if group.seen]
+        return Seen(self._cluster_id, self._boot_ids, revisions[:SEEN_GROUPS_MAX])
 
     def on_welcome(self, now_ms: int, link: NodeLink, payload: bytes) -> bool:
         """Handles a WELCOME and returns whether the connection is of use. Raises :class:`ProtocolError` if
@@ -50,6 +60,8 @@ class ClusterUpdates:
             if self._connections.routes.nodes or not is_successor(welcome.cluster_id, self._cluster_id):
                 raise ProtocolError("it belongs to another cluster")
             self._succeeded(now_ms, welcome.cluster_id)
+        if welcome.boot_id not in self._boot_ids:
+            self._boot_ids = [welcome.boot_id, *self._boot_ids[: BOOTS_MAX - 1]]
         if not self._connections.routes.welcomed(link, NodeId(welcome.node_id)):
             return False
         self._connections.probe(now_ms, link, is_new=True)

@@ -11,7 +11,7 @@ from quorate.primitives.wire.limits import SHARED_FRAME_BYTES_MAX
 from quorate.router.session.calls import Call, Trace
 from quorate.router.session.routes import NodeLink, Routes
 from quorate.router.session.settings import Random, SessionSettings
-from quorate.router.wire.connection import JOINS, TRACES, encode_hello
+from quorate.router.wire.connection import JOINS, TRACES, Seen, encode_hello
 from quorate.router.wire.frames import (
     REQUEST_OVERHEAD_BYTES,
     FrameKind,
@@ -210,11 +210,11 @@ class Connections:
 
     # --- Links --------------------------------------------------------------------------------------
 
-    def opened(self, now_ms: int, link: NodeLink) -> None:
+    def opened(self, now_ms: int, link: NodeLink, seen: Seen | None = None) -> None:
         """The driver opened a connection. Raises ``PermissionDenied`` if the token must not be sent there."""
         link.heard_ms = now_ms
         token = "" if self._token is None else self._token(link.address)
-        self.send(link, encode_hello(self._name, token=token))
+        self.send(link, encode_hello(self._name, token=token, seen=seen))
 
     def close(self, now_ms: int, link: NodeLink, error: QuorateError | None = None) -> None:
         """Closes a connection and forgets it."""
@@ -271,7 +271,7 @@ class Connections:
 
     def silenced(self, now_ms: int, link: NodeLink) -> None:
         """Asks other nodes in place of a silent one, also for the shard map."""
-        self.routes.silenced(link)
+        self.routes.silenced(now_ms, link)
         self._map_asked = False
         for other in self.routes.nodes.values():
             if other.is_fit:

@@ -41,7 +41,7 @@ from quorate.router.session.settings import Random, SessionSettings
 from quorate.router.session.streams import SessionWatch
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
-from quorate.router.wire.connection import JOINS, MOVES
+from quorate.router.wire.connection import JOINS, MOVES, decode_welcome
 from quorate.router.wire.frames import AnswerReader, FrameKind, NoFrame, decode_control
 
 _ROUTING: Final = frozenset((Code.NOT_LEADER, Code.WRONG_SLOT, Code.LOST, Code.UNAVAILABLE))
@@ -296,7 +296,7 @@ class SessionCore:
         link = self._routes.links.get(connection)
         if link is not None:
             try:
-                self._connections.opened(now_ms, link)
+                self._connections.opened(now_ms, link, self._cluster.seen())
             except PermissionDenied as error:
                 self._close(now_ms, link, error)
 
@@ -372,6 +372,9 @@ class SessionCore:
         elif kind == FrameKind.WATCH_ENDED:
             self.watches.on_ended(now_ms, link, payload)
         elif kind == FrameKind.WELCOME:
+            former = self._routes.nodes.get(NodeId(decode_welcome(payload).node_id))
+            if former is not None and former.is_silent:  # It has frozen, and a standby has taken over.
+                self._close(now_ms, former)
             is_of_use = self._cluster.on_welcome(now_ms, link, payload)
             self._denials.served()
             if not is_of_use:

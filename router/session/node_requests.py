@@ -112,6 +112,11 @@ class NodeRequests:
         """Whether no node is connected and every address has refused."""
         return self._connections.routes.is_refused
 
+    @property
+    def awaits_standby(self) -> bool:
+        """Whether the cluster's only node was lost a moment ago, so that another process may take over."""
+        return self._connections.routes.awaits_standby
+
     # --- Events -------------------------------------------------------------------------------------
 
     def tick(self, now_ms: int) -> None:

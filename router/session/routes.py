@@ -20,6 +20,9 @@ BULK_BYTES: Final = 64 * 1024
 """A call of this size may take a while to arrive."""
 BULK_BYTES_A_MS: Final = 1000
 """On a slower network, the client may take the time of such a call for a node's silence."""
+QUICK_DIAL_MS: Final = 200
+TAKEOVER_MS: Final = 4000
+"""For this time after the loss of a cluster's only node, the client expects a standby at another address."""
 
 
 class NodeLink:
@@ -154,10 +157,12 @@ class Routes:
         "_avoided",
         "_dialed_ms",
         "_endpoints",
+        "_lost_ms",
         "_next",
         "_random",
         "_seeds",
         "_settings",
+        "awaits_standby",
         "leaders",
         "links",
         "nodes",
@@ -171,6 +176,10 @@ class Routes:
         self._endpoints: dict[str, _Endpoint] = {}
         self._next = 1
         self._dialed_ms: int | None = None
+        self._lost_ms: int | None = None
+        """When the client has last lost a cluster's only node."""
+        self.awaits_standby = False
+        """Whether the last failure came so soon after that loss that it is normal."""
         self._avoided: dict[tuple[GroupId, int], int] = {}
         self.links: dict[int, NodeLink] = {}
         """Every connection that exists or is being dialed, by its number."""
@@ -208,8 +217,10 @@ class Routes:
 
     @property
     def is_refused(self) -> bool:
-        """Whether no node is connected and every address has refused."""
-        return not self.nodes and all(endpoint.is_refused for endpoint in self._endpoints.values())
+        """Whether no node is connected, every address has refused, and no standby is expected."""
+        if self.nodes or self.awaits_standby:
+            return False
+        return all(endpoint.is_refused for endpoint in self._endpoints.values())
 
     @property
     def failures(self) -> dict[str, str]:
@@ -221,6 +232,11 @@ class Routes:
                 endpoint.reason or (_state_of(endpoint.link) if endpoint.link else "not tried yet")
             for endpoint in self._endpoints.values()
         }
+
+    @property
+    def is_of_one_node(self) -> bool:
+        """Whether the cluster has one node, as one with a database has. It may return at another address."""
+        return self.shard_map is not None and len(self.shard_map.nodes) == 1
 
     def is_node(self, address: str) -> bool:
         """Whether an address that the client has dialed is known to be the client port of a node."""
@@ -286,16 +302,29 @@ class Routes:
         self.links.pop(link.connection, None)
         if link.node_id is not None and self.nodes.get(link.node_id) is link:
             del self.nodes[link.node_id]
+            self._hurry(now_ms)
         link.is_up = False
+        since_ms = 1 << 60 if self._lost_ms is None else now_ms - self._lost_ms
+        self.awaits_standby = since_ms < TAKEOVER_MS and len(self._endpoints) > 1
         endpoint = self._endpoints[link.address]
         if endpoint.link is link:
             endpoint.link = None
             endpoint.error = error
             endpoint.reason = _state_of(link) if error is None else _reason_of(error, link.address)
             endpoint.is_refused = link.is_refused or error is not None
-            endpoint.retry_ms = now_ms + endpoint.backoff.next_ms()
-            if any(not other.backoff.tries for other in self._endpoints.values()):
+            wait_ms, is_quick = endpoint.backoff.next_ms(), since_ms < self._settings.timeout_ms and not error
+            if is_quick and wait_ms > QUICK_DIAL_MS:
+                wait_ms = self._random.randrange(QUICK_DIAL_MS // 2, QUICK_DIAL_MS + 1)
+            endpoint.retry_ms = now_ms + wait_ms
+            if is_quick or any(not other.backoff.tries for other in self._endpoints.values()):
                 self._dialed_ms = None  # Try new addresses at once.
+
+    def _hurry(self, now_ms: int) -> None:
+        """Dials often while the leases last: a standby may take over from a cluster's only node."""
+        if self.is_of_one_node:
+            self._lost_ms = now_ms
+            for endpoint in self._endpoints.values():
+                endpoint.retry_ms = min(endpoint.retry_ms, now_ms)
 
     def retry_ms(self, now_ms: int) -> int | None:
         """When :meth:`dial` may have a connection to open; None while it has nothing to do."""
@@ -327,8 +356,9 @@ class Routes:
         self.leaders.clear()
         self._avoided.clear()
 
-    def silenced(self, link: NodeLink) -> None:
+    def silenced(self, now_ms: int, link: NodeLink) -> None:
         """Forgets what a silent node leads: other nodes know, or elect another leader."""
+        self._hurry(now_ms)
         for group in [group for group, node in self.leaders.items() if node == link.node_id]:
             del self.leaders[group]
 

@@ -202,6 +202,16 @@ class Connection:
         return f"a {sender.value} may not send {name} in state {self.state.value!r}"
 
 
+class Seen(NamedTuple):
+    """What a client that reconnects has seen of a cluster of one node."""
+
+    cluster_id: bytes
+    boot_ids: list[bytes]
+    """Those in the last WELCOMEs."""
+    revisions: list[tuple[int, int]]
+    """Some groups, each with the highest revision."""
+
+
 class Hello(NamedTuple):
     """The client's introduction."""
 
@@ -211,6 +221,7 @@ class Hello(NamedTuple):
     """Whether the client sent a range of versions. If not, it expects none in WELCOME."""
     token: str = ""
     """The client's token, which identifies its user; empty if it has sent none."""
+    seen: Seen | None = None
 
 
 class Welcome(NamedTuple):
@@ -231,10 +242,16 @@ _GREETING: Final = 2
 blob."""
 
 
-def encode_hello(name: str, capabilities: Capabilities = CAPABILITIES, token: str = "") -> bytes:
+def encode_hello(
+    name: str, capabilities: Capabilities = CAPABILITIES, token: str = "", seen: Seen | None = None
+) -> bytes:
     """Encodes the client's first frame. ``name`` is shown to people, and cut to ``NAME_BYTES_MAX`` bytes."""
     cut = name.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
-    return encode_control(FrameKind.HELLO, [_GREETING, cut], _encode_capabilities(capabilities, token))
+    more: list[Any] = [token] if token or seen is not None else []
+    if seen is not None:
+        # One flat list, since nodes of all releases limit the depth.
+        more.append([seen.cluster_id, *seen.boot_ids, *[part for pair in seen.revisions for part in pair]])
+    return encode_control(FrameKind.HELLO, [_GREETING, cut], _encode_capabilities(capabilities, more))
 
 
 def decode_hello(payload: bytes) -> Hello:
@@ -246,7 +263,18 @@ def decode_hello(payload: bytes) -> Hello:
         return Hello(name, Capabilities(version, version), False)
     capabilities, more = _decode_capabilities(blob, FrameKind.HELLO)
     token = more[0] if more and type(more[0]) is str else ""
-    return Hello(name, capabilities, True, token)
+    return Hello(name, capabilities, True, token, _decode_seen(more[1]) if len(more) > 1 else None)
+
+
+def _decode_seen(item: Any) -> Seen | None:
+    """None for an item of another form, which a later release may send."""
+    if type(item) is not list:
+        return None
+    ids = [part for part in item if type(part) is bytes]
+    numbers = [part for part in item if type(part) is int]
+    if not ids or len(numbers) % 2 or len(ids) + len(numbers) < len(item):
+        return None
+    return Seen(ids[0], ids[1:], list(zip(numbers[::2], numbers[1::2], strict=True)))
 
 
 def encode_welcome(welcome: Welcome) -> bytes:
@@ -276,9 +304,8 @@ def accept_welcome(welcome: Welcome, capabilities: Capabilities = CAPABILITIES) 
     return negotiated
 
 
-def _encode_capabilities(capabilities: Capabilities, token: str = "") -> bytes:
-    items: list[Any] = [capabilities.lowest, capabilities.highest, list(capabilities.features)]
-    return pack([*items, token] if token else items)
+def _encode_capabilities(capabilities: Capabilities, more: Sequence[Any] = ()) -> bytes:
+    return pack([capabilities.lowest, capabilities.highest, list(capabilities.features), *more])
 
 
 _OWN: Final = _encode_capabilities(CAPABILITIES)

@@ -83,7 +83,7 @@ class Engine:
         self.settings: Final = settings
         self._clock: Final = clock
         self._on_state: Final = state_changed
-        self._usage: Final = process.usage
+        self._process: Final[Process] = process
         self._inbox: list[tuple[Any, ...]] = []
 
         # What the parts share.
@@ -233,8 +233,10 @@ class Engine:
 
     def _figures(self) -> dict[str, Any]:
         """What this node has counted since its start, for its status."""
+        database = self._process.database()
         return {
-            "usage": self._usage(len(self.groups)), "counts": self.counts.summary(),
+            **({} if database is None else {"database": database}),
+            "usage": self._process.usage(len(self.groups)), "counts": self.counts.summary(),
             "syncs": self.writer.syncs,
             "snapshots": {"sent": self.snapshots.sent, "installed": self.snapshots.installed},
         }

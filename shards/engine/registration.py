@@ -95,7 +95,8 @@ class Registration:
                 self._log(self._founding_record(founding))
 
     def _founding_record(self, founding: Founding) -> bytes:
-        cluster_id, salt = self._random.randbytes(16), self._settings.salt or self._random.randbytes(16)
+        cluster_id = self._settings.cluster_id or self._random.randbytes(16)
+        salt = self._settings.salt or self._random.randbytes(16)
         return found_record(
             cluster_id, salt, founding.groups, founding.replicas, list(founding.nodes),
             together=founding.together, level=max(founding.level, LEVEL_MIN),

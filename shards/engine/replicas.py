@@ -111,6 +111,7 @@ class Replicas:
             self._placement.node, stored, replica, None, self._store, nodes, former, self._timer_turns, self,
             self._levels,
         )
+        driver.reads_need_sync = self._settings.shares_store
         if former is None:
             driver.reads.follower.number_from(int.from_bytes(self._boot_id[:8], "big"))
         if stored.membership.incoming == (stored.identity.replica,):

@@ -32,6 +32,7 @@ from quorate.raftgroup.types import (
     LogReader,
     Message,
     MessageKind,
+    ReadState,
     ReplicaId,
     Role,
     Term,
@@ -78,6 +79,8 @@ class GroupDriver:
         self.leadership: Final = Leadership(replica, nodes)
         self.leases: Final = LeaderLeases()
         self.preferred_until_ms = 0
+        self.reads_need_sync = False
+        """See ``EngineSettings.shares_store``."""
         self.applying: Final = Applying(stored, applier, self.leases, store, opener, levels)
         if former is not None:
             self.applying.inherit(former.applying)
@@ -269,18 +272,27 @@ class GroupDriver:
             batch.hard_state(self.group, ready.hard_state)
         if ready.committed:
             self.applying.take(ready.committed, out.counts.round_us)
-        for context, index in ready.reads:
+        unproven: Sequence[ReadState] | None = None
+        if ready.reads:
+            if self.reads_need_sync:
+                unproven = ready.reads
+            else:
+                self._confirm(ready.reads, out)
+        for context in ready.lost_reads:
+            self.reads.refuse(self.reads.linearizable.lost(context), out)
+        if ready.must_sync or unproven is not None:
+            term = ready.entries[-1].term if ready.entries else Term(0)
+            return SyncWait(self, ready.messages_after_sync, term, last, unproven)
+        return None
+
+    def _confirm(self, reads: Sequence[ReadState], out: Outbox) -> None:
+        """Lets the reads of these ReadIndex rounds go on."""
+        for context, index in reads:
             for proof in self.reads.linearizable.confirmed(context, index):
                 if proof.node == self._node:
                     self.reads.follower.round_confirmed(proof.number, index)
                 else:
                     out.peer(proof.node, Priority.LOG, encode_read_reply(self.group, proof.number, index))
-        for context in ready.lost_reads:
-            self.reads.refuse(self.reads.linearizable.lost(context), out)
-        if ready.must_sync:
-            term = ready.entries[-1].term if ready.entries else Term(0)
-            return SyncWait(self, ready.messages_after_sync, term, last)
-        return None
 
     def _note_timed(self, entries: Sequence[Entry]) -> None:
         """Remembers the last of these entries that carries a log time."""
@@ -323,6 +335,9 @@ class GroupDriver:
         if wait.last:
             self.replica.synced(wait.term, wait.last)
             self.applying.waiters.synced(wait.last, out.counts.round_us)
+        if wait.reads is not None:
+            self._confirm(wait.reads, out)
+            return True
         return self.replica.has_work
 
     def _send(self, message: Message, out: Outbox) -> None:
@@ -500,11 +515,16 @@ class SyncWait:
     """What a group does after a round is synced: it sends these messages, and counts its own entries as
     durable."""
 
-    __slots__ = ("driver", "last", "messages", "term")
+    __slots__ = ("driver", "last", "messages", "reads", "term")
 
-    def __init__(self, driver: GroupDriver, messages: Sequence[Message], term: Term, last: Index) -> None:
+    def __init__(
+        self, driver: GroupDriver, messages: Sequence[Message], term: Term, last: Index,
+        reads: Sequence[ReadState] | None = None,
+    ) -> None:
         self.driver: Final = driver
         self.messages: Final = messages
         self.term: Final = term
         self.last: Final = last
         """The last entry written in that round; 0 if it wrote none."""
+        self.reads: Final = reads
+        """ReadIndex rounds that the sync confirms."""

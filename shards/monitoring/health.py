@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from quorate.shards.engine.engine import Engine
+from quorate.shards.monitoring.measured import OnDatabase
 
 GROUPS_NAMED_MAX: Final = 8
 _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
@@ -40,6 +41,12 @@ def checks(engine: Engine) -> list[Check]:
     else:
         found.append(Check("replicas", ""))
     return found
+
+
+def standby_checks(process: OnDatabase) -> list[Check]:
+    """All conditions for a process without a running node to be ready: it could take over."""
+    is_loading = process.role == "loading" and not process.problem
+    return [Check("database", process.problem), Check("cache", "it is being loaded" if is_loading else "")]
 
 
 def _groups_text(leaderless: Sequence[int]) -> str:

@@ -29,8 +29,8 @@ from quorate.router.tls.x509 import Certificate
 from quorate.shards.monitoring.dashboard.console import Console
 from quorate.shards.monitoring.dashboard.pages import Pages
 from quorate.shards.monitoring.dashboard.permission import USER, Permission
-from quorate.shards.monitoring.health import checks, describe, is_ready
-from quorate.shards.monitoring.measured import MeasuredNode
+from quorate.shards.monitoring.health import checks, describe, is_ready, standby_checks
+from quorate.shards.monitoring.measured import MeasuredNode, OnDatabase
 from quorate.shards.monitoring.metrics import exposition
 from quorate.shards.process.faults import Contained, keep_running
 from quorate.shards.process.logs import log
@@ -60,12 +60,14 @@ class HttpPort:
     def __init__(
         self, node: MeasuredNode | None, hosts: Sequence[str], credentials: Credentials | None = None, *,
         only_health: bool = False, dashboard: tuple[Console, Permission] | None = None,
+        standby: OnDatabase | None = None,
     ) -> None:
         """``node``: None while it does not exist yet; then only health checks can be answered. ``hosts``: the
         names of this computer. Requests for other names are refused, so that no web page can
         have a browser ask here. Numeric addresses always work. ``credentials``: given to serve HTTPS, to
         clients with a certificate. ``only_health``: has no page but the two health checks. ``dashboard``:
-        given to serve that, too."""
+        given to serve that, too. ``standby``: given instead of ``node`` by a process that may take over."""
+        self._standby: Final = standby
         self._node: Final = node
         self._credentials: Final = credentials
         self._config: Final = Config()
@@ -77,7 +79,7 @@ class HttpPort:
         self._config.keep_alive_timeout = IDLE_S
         self._config.include_server_header = False
         routes = [Route("/livez", self._live), Route("/readyz", self._ready)]
-        if not only_health:
+        if not only_health and node is not None:
             routes.append(Route("/metrics", self._metrics))
         self._console: Final = None if dashboard is None else dashboard[0]
         if dashboard is not None:
@@ -166,9 +168,12 @@ class HttpPort:
         return _plain("ok\n")
 
     async def _ready(self, request: Request) -> Response:
-        if self._node is None:
+        if self._node is not None:
+            found = checks(self._node.engine)
+        elif self._standby is not None:
+            found = standby_checks(self._standby)
+        else:
             return _plain("[-] cluster: the node is being prepared; its log says more\nnot ready\n", 503)
-        found = checks(self._node.engine)
         text = describe(found, verbose="verbose" in request.query_params)
         return _plain(text, 200 if is_ready(found) else 503)
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, NamedTuple, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from quorate.shards.engine.engine import Engine
 from quorate.shards.peers.queue import QueueStatistics
 from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.process.refused_clients import RefusedClients
+from quorate.shards.telemetry.counts import Durations
 
 
 class Clients(Protocol):
@@ -93,6 +94,28 @@ class PeerLinks(Protocol):
         """Why each peer is not connected, by its name, as far as known."""
 
 
+class OnDatabase(Protocol):
+    """A process of a cluster whose data is in a database."""
+
+    @property
+    def role(self) -> str:
+        """``active``, ``standby``, or ``loading`` until its cache has caught up."""
+
+    @property
+    def problem(self) -> str:
+        """Why it can neither serve nor take over; empty if it can."""
+
+    @property
+    def commits(self) -> Durations:
+        """How long its commits took."""
+
+    def client_is_ahead(self, text: str) -> None:
+        """A client has seen more than the database had."""
+
+    def describe(self) -> dict[str, Any]:
+        """The database and all processes as plain values, for the status."""
+
+
 class CertificateNews:
     """What is known of a node's certificates. It changes."""
 
@@ -123,6 +146,8 @@ class MeasuredNode(NamedTuple):
     """The ports for clients of etcd, by address. They are added as soon as they exist."""
     grpc: Callable[[], GrpcCounts] | None
     """None: the node has no port for the gRPC API."""
+    database: OnDatabase | None = None
+    """None: the node keeps its data on its disk."""
 
     def stored_bytes(self) -> int:
         """The size of all files in the node's directory."""

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import trio
@@ -23,16 +24,17 @@ from quorate.primitives.types.machine.machine_loading import BadMachine, known_v
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.addresses import numeric_address
 from quorate.router.links.link import ByteLink
-from quorate.router.links.network import Network, Poller
+from quorate.router.links.network import SYSTEM, Network, Poller
 from quorate.router.links.poller import SystemPoller
 from quorate.router.shardmap import NodeInfo
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.access.audit import Audit, NoAudit
 from quorate.shards.engine.engine import Engine
-from quorate.shards.monitoring.measured import CertificateNews, MeasuredNode
+from quorate.shards.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
 from quorate.shards.node.driver import DirectWait, Driver, Waker
 from quorate.shards.node.expiry import tell_expired
-from quorate.shards.node.platform import NodeStore, Platform, SystemPlatform
+from quorate.shards.node.platform import NodeStore, Platform, SystemClock, SystemPlatform
+from quorate.shards.node.rollbacks import Rollbacks
 from quorate.shards.node.self_description import SelfDescription
 from quorate.shards.node.server import ClientServer
 from quorate.shards.node.upkeep import count_quotas, follow_files, keep_audit, watch_space
@@ -110,6 +112,7 @@ class RunningNode(NamedTuple):
     """What the node needs before it can serve, in words; empty if nothing."""
     cluster: ClusterAccess
     """The cluster's state as this node knows it."""
+    name: str = ""
 
 
 async def run_node(
@@ -123,11 +126,7 @@ async def run_node(
     Their messages are one line. Bugs, such as an ``InvariantViolation``, are raised unchanged.
     """
     platform = platform or SystemPlatform()
-    for module in config.machines:
-        try:
-            load(module)
-        except BadMachine as error:
-            raise StartError(f"--machine {module}: {error}") from error
+    _load_machines(config)
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
     try:
@@ -150,6 +149,49 @@ async def run_node(
         if found is None:
             raise
         raise found from error
+
+
+async def prepare_node(config: NodeConfig, network: Network) -> None:
+    """For a process that runs the node later: raises :class:`StartError` now for what would keep it from
+    starting, and loads the modules that it needs, so that it then starts at once."""
+    _load_machines(config)
+    credentials_of(config)
+    for is_needed, module in (
+        (config.etcd, "etcd.gateway"), (config.grpc, "node.grpc_port"),
+        (config.admin or config.health, "monitoring.http_port"),
+    ):
+        if is_needed:
+            import_module(f"quorate.shards.{module}")
+    if config.tracing:
+        _span_maker(config, SystemClock())
+    with _audit_file(config):
+        async with _listening(config, network):
+            pass
+
+
+async def serve_operators(config: NodeConfig, standby: OnDatabase) -> None:
+    """Serves ``--admin`` and ``--health`` for a process whose node does not run, until cancelled."""
+    if config.admin is None and config.health is None:
+        return
+    from quorate.shards.monitoring.http_port import HttpPort, host_names
+
+    listening = _listening(replace(config, listen=None, etcd=(), grpc=None), SYSTEM)
+    async with listening as (_, _, admin, health, _), trio.open_nursery() as nursery:
+        if config.admin is not None:
+            needed = credentials_of(config) if _admin_needs_tls(config, config.admin) else None
+            hosts = host_names(config.advertise[0], config.admin[0])
+            nursery.start_soon(HttpPort(None, hosts, needed, standby=standby).run, admin)
+        if config.health is not None:
+            hosts = host_names(config.advertise[0], config.health[0])
+            nursery.start_soon(HttpPort(None, hosts, only_health=True, standby=standby).run, health)
+
+
+def _load_machines(config: NodeConfig) -> None:
+    for module in config.machines:
+        try:
+            load(module)
+        except BadMachine as error:
+            raise StartError(f"--machine {module}: {error}") from error
 
 
 async def _run(
@@ -209,12 +251,13 @@ async def _run(
     former = None if engine.shard_map is None else engine.shard_map.nodes.get(node)
     mux.has_moved = admission is not None if former is None else former.peer_address != own.peer_address
     authenticator = Authenticator(partial(_access, engine))
-    limits = _client_limits(config)
+    limits, database = _client_limits(config), opened.database
     clients = ClientServer(
         engine, node=node, boot_id=boot_id, wake=waker.wake, transfer=platform.network, poller=poller,
         clients_max=limits.all, credentials=credentials, per_address_max=limits.per_address,
         per_user_max=limits.per_user, audit=NoAudit() if audit is None else audit,
         authenticator=authenticator,
+        refusal=None if database is None else Rollbacks(engine, database.client_is_ahead).refusal,
     )
     running = RunningNode(
         address_text(config.advertise), trio.Event(), clients.connect, clients.serve,
@@ -222,8 +265,10 @@ async def _run(
         ClusterAccess(
             engine.node, engine.known, engine.groups, engine.forwarding.up, engine.propose, waker.wake
         ),
+        config.name,
     )
-    spans = _spans(config, engine, clock) if config.tracing else None
+    spans = _span_maker(config, clock) if config.tracing else None
+    engine.counts.traces.are_exported = config.tracing
     driver = Driver(
         engine, engine.leaderships, waker, mux, clients, peers.names, partial(_serves, config, running), spans
     )
@@ -238,7 +283,7 @@ async def _run(
     certificates = CertificateNews([], {})
     measured = MeasuredNode(
         config.name, config.data, engine, clients, mux, running.cluster, audit, certificates, {},
-        None if grpc is None else grpc.counts,
+        None if grpc is None else grpc.counts, database,
     )
     itself.begin(measured)
     ports = _http_ports(config, measured, credentials, clients, authenticator)
@@ -302,20 +347,18 @@ async def _run(
             log.info("node stopped", node=config.name)
 
 
-def _spans(config: NodeConfig, engine: Engine, clock: Clock) -> Callable[[Sequence[TracedCall]], object]:
+def _span_maker(config: NodeConfig, clock: Clock) -> Callable[[Sequence[TracedCall]], object]:
     """What makes spans of calls. Raises :class:`StartError`."""
     try:
         from quorate.shards.node.spans import ServedSpans  # optional, and slow to load
 
-        made = ServedSpans(config.name, clock).make
+        return ServedSpans(config.name, clock).make
     except ImportError as error:
         if (error.name or "").partition(".")[0] != "opentelemetry":
             raise
         raise StartError("--tracing needs OpenTelemetry: pip install 'quorate[telemetry]'") from error
     except ValueError as error:
         raise StartError(f"--tracing: {error}") from error
-    engine.counts.traces.are_exported = True
-    return made
 
 
 @contextmanager

@@ -18,6 +18,7 @@ from random import Random
 from typing import Final, NamedTuple, Protocol
 
 from quorate.router.links.network import SYSTEM, Network
+from quorate.shards.monitoring.measured import OnDatabase
 from quorate.shards.peers.founding import NodeRecord
 from quorate.shards.ports.store import Store, StoreDamaged, StoreFailed, Syncer
 from quorate.shards.ports.surroundings import Clock, Usage
@@ -67,6 +68,8 @@ class NodeStore(NamedTuple):
     """Starts the store's syncer, see :class:`quorate.shards.store.syncer.SyncThread`."""
     space: DiskSpace | None = None
     """The free space of the disk; None if it has no end."""
+    database: OnDatabase | None = None
+    """The process, if a database keeps the store."""
 
 
 class Platform(Protocol):

@@ -44,6 +44,11 @@ class SelfDescription:
         """Its present condition, for dashboards."""
         return {} if self._node is None else condition(self._node, self._dashboard)
 
+    def database(self) -> dict[str, Any] | None:
+        """The database that keeps the cluster's data, and the processes on it."""
+        database = None if self._node is None else self._node.database
+        return None if database is None else database.describe()
+
     def client(self, connection: int) -> str:
         """What the client of a connection calls itself."""
         return "" if self._node is None else self._node.clients.name_of(connection)

@@ -131,14 +131,14 @@ class ClientServer:
         poller: Poller | None = None, capabilities: Capabilities = CAPABILITIES,
         credentials: Credentials | None = None, per_address_max: int | None = None,
         per_user_max: int | None = None, audit: Audit = _NO_AUDIT,
-        authenticator: Authenticator | None = None,
+        authenticator: Authenticator | None = None, refusal: Callable[[Hello], str] | None = None,
     ) -> None:
         """``wake`` tells the engine's driver that there is something in the inbox. ``transfer`` reads and
         writes accepted connections, and ``poller`` polls them after the handshake. ``capabilities`` has the
         protocol versions and features that the node offers. With ``credentials``, clients need TLS.
         ``per_address_max`` and ``per_user_max`` limit the connections from an address, and those with a
         user's certificate; None: only ``clients_max`` does. ``authenticator`` checks tokens; without one,
-        they are ignored."""
+        they are ignored. ``refusal`` says why a client is not served for now, or is empty."""
         self._engine: Final = engine
         self._node: Final = node
         self._boot_id: Final = boot_id
@@ -152,6 +152,7 @@ class ClientServer:
         self._credentials: Final = credentials
         self._audit: Final = audit
         self._authenticator: Final = authenticator
+        self._refusal: Final = refusal
         self._news: Final = ClusterNews(engine.propose, wake)
         self._addresses: Final = ConnectionLimit(per_address_max)
         self._users: Final = ConnectionLimit(per_user_max)
@@ -530,6 +531,8 @@ class ClientServer:
                 client.user = caller.user
         elif caller.needs_token:
             raise _Denied(NO_TOKEN)
+        if self._refusal is not None and (reason := self._refusal(hello)):
+            raise _NotServing(reason)
         self._welcome(client, hello, shard_map)
         self._engine.client_opened(client.connection, caller)
         del self._greeting[client.connection]

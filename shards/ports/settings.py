@@ -22,6 +22,11 @@ class EngineSettings:
     """Where the node serves clients of other protocols, by name. Other nodes can look it up."""
     salt: bytes = b""
     """The salt of a cluster that this node founds; empty for a random one."""
+    cluster_id: bytes = b""
+    """The id of a cluster that this node founds; empty for a random one."""
+    shares_store: bool = False
+    """Whether another process may take the store over at any time. Then only a sync that began after a read
+    had arrived proves that this node still leads."""
     tick_ms: int = 50
     """The unit of the groups' timeouts."""
     raft: Config = field(default_factory=_raft)

@@ -68,6 +68,9 @@ class Process(Protocol):
     def condition(self) -> dict[str, Any]:
         """Its present condition, for dashboards."""
 
+    def database(self) -> dict[str, Any] | None:
+        """The database that keeps the cluster's data, and the processes on it; None if disks keep it."""
+
     def client(self, connection: int) -> str:
         """What the client of a connection calls itself."""
 
@@ -92,6 +95,10 @@ class NoProcess:
     def condition(self) -> dict[str, Any]:
         """Nothing."""
         return {}
+
+    def database(self) -> dict[str, Any] | None:
+        """Nothing."""
+        return None
 
     def client(self, connection: int) -> str:
         """Nothing."""

@@ -135,6 +135,19 @@ class NodeConfig:
     """Address for the gRPC API, which programs in other languages use. Default: none."""
 
 
+@dataclass(frozen=True, slots=True)
+class DatabaseConfig:
+    """The database that keeps a cluster's data in place of disks. The caller has checked it."""
+
+    url: str = field(repr=False)
+    schema: str
+    takeover_s: float
+    is_lossless: bool
+    """Whether the operator has declared that failovers of the database lose nothing."""
+    cache: Path | None
+    """None: a temporary directory."""
+
+
 def credentials_of(config: NodeConfig) -> Credentials | None:
     """The node's certificates, read from their files; None without TLS. Raises :class:`StartError`."""
     if config.tls is None:

@@ -42,6 +42,8 @@ change that another release would misread needs a new level."""
 FORMER_VERSION: Final = 3
 """The version while the cluster has the lowest level. The release before levels existed reads it, too."""
 STORE_ID_BYTES: Final = 16
+CACHE_MARK: Final = "cache"
+"""The file that marks the directory of a cache, see ``shards/database/cache.py``."""
 
 
 class DirectoryRefused(Exception):
@@ -91,11 +93,7 @@ class StoreDirectory:
         format or contains other files. Raises :class:`StoreDamaged` if it is marked as damaged, or its own
         files are damaged. ``recovers``: ``quorate recover`` opens it, perhaps after an interruption.
         """
-        try:
-            _make(path)
-            lock = _locked(path)
-        except OSError as error:
-            raise _unusable(path, error) from error
+        lock = lock_directory(path)
         try:
             if cls.is_being_restored(path):
                 raise DirectoryRefused(
@@ -282,8 +280,31 @@ class StoreDirectory:
         return {"format": FORMAT_VERSION, "level": level, **fields}
 
 
+def lock_directory(path: Path) -> DirectoryLock:
+    """Locks a directory, and creates it (mode 0700) if there is none. Raises :class:`DirectoryRefused`."""
+    try:
+        _make(path)
+        return _locked(path)
+    except OSError as error:
+        raise _unusable(path, error) from error
+
+
+def is_cache(path: Path) -> bool:
+    """Whether a directory is the cache of a process with ``--database``."""
+    return os.path.isfile(path / CACHE_MARK) and not os.path.exists(path / "store")
+
+
+def _check_no_cache(path: Path) -> None:
+    if is_cache(path):
+        raise DirectoryRefused(
+            f"{path} is only the cache of a cluster whose data is in a database: use --database, or another "
+            "directory"
+        )
+
+
 def node_of(path: Path) -> str:
     """The name of the node that a directory belongs to. Raises :class:`DirectoryRefused`."""
+    _check_no_cache(path)
     try:
         fields = read_small_file(path / "store")
     except (SmallFileDamaged, ValueError, OSError) as error:
@@ -390,6 +411,7 @@ def _check_marker(path: Path) -> None:
 def _check_unused(path: Path) -> None:
     """Checks that a directory without a ``store`` file has neither other programs' files nor the rest of a
     store. Hidden files and ``lost+found``, as on a new volume, are allowed."""
+    _check_no_cache(path)
     for other in sorted(path.iterdir()):
         if other.name in ("rocks", "founding", "admission", "recovering"):
             raise _damaged(path, f"it has {other.name} but no file named store")

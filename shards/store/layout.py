@@ -35,6 +35,8 @@ STATE_PREFIX: Final = struct.Struct(">II")
 GROUP_MAX: Final = 0xFFFF_FFFE
 """The highest group and epoch. Above them there is always another prefix, at which a scan can end."""
 
+KEYS_END: Final = b"\xff" * 4
+"""All keys of all families come before it."""
 STORE_KEY: Final = b"I"
 ROUND_KEY: Final = b"W"
 

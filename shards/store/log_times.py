@@ -39,6 +39,24 @@ class Notes(Protocol):
         """Sets bytes. It must be quick, and may fail in silence if the disk is full."""
 
 
+class MemoryNotes:
+    """:class:`Notes` in memory."""
+
+    __slots__ = ("data",)
+
+    def __init__(self) -> None:
+        self.data: Final = bytearray()
+
+    def read(self, at: int, size: int) -> bytes:
+        """Up to ``size`` bytes; fewer at the end."""
+        return bytes(self.data[at : at + size])
+
+    def write(self, at: int, data: bytes) -> None:
+        """Sets bytes."""
+        self.data.extend(bytes(max(0, at - len(self.data))))
+        self.data[at : at + len(data)] = data
+
+
 class _Note(NamedTuple):
     term: int
     """The term of the group's last entry that carries a time, and its index. In the node's own note 0."""

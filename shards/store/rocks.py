@@ -43,6 +43,7 @@ from quorate.shards.store.batch import FAMILIES, LOG, META, STATE, STATE_RANGE, 
 from quorate.shards.store.cursors import Cursor
 from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.layout import (
+    KEYS_END,
     ROUND_KEY,
     STORE_KEY,
     decode_round,
@@ -57,7 +58,7 @@ from quorate.shards.store.notes_file import NotesFile
 from quorate.shards.store.pacing import WritePacer
 from quorate.shards.store.recovery import prepare, repair_log, view_of_options, view_without_log
 from quorate.shards.store.space import DiskSpace
-from quorate.shards.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds
+from quorate.shards.store.views import GroupLog, GroupRows, GroupSnapshot, LogEnds, forward
 
 _MIB: Final = 1 << 20
 OPEN_TABLES_MAX: Final = 512
@@ -94,6 +95,8 @@ class StoreSettings:
     owns_process: bool = False
     """Whether this is the process's only RocksDB database. If so, the compaction threads, which all databases
     share, get a lower priority."""
+    is_cache: bool = False
+    """Whether the database is never opened again, and so needs no write-ahead log."""
 
 
 class RocksStore:
@@ -154,6 +157,8 @@ class RocksStore:
                 store._resume(required)
             else:
                 store._begin()
+            # The stubs of rocksdict describe this property as a method.
+            store._unsynced.__setattr__("disable_wal", settings.is_cache)
         except StoreDamaged as damage:
             store.close()
             if directory.is_damaged:
@@ -186,15 +191,29 @@ class RocksStore:
         last = decode_round(row)
         if last.round < required:
             raise StoreDamaged(f"its database ends at round {last.round}, but round {required} was synced")
-        replicas = {replica.identity.group: replica for replica in stored_replicas(self._meta_reader)}
-        for group, ends in check_logs(self._log_reader, self._meta_reader, replicas).items():
-            self._logs[group] = GroupLog(self._log_reader, group, self.damaged, ends)
+        self.load()
         try:
             self._directory.mark_recovering(None)
         except OSError as error:
             raise StoreFailed(str(error)) from error
         # RocksDB has written everything from the write-ahead log to tables, and synced them.
         self._last_round = self._synced = last.round
+
+    def load(self) -> None:
+        """Prepares the store for a new engine: checks all logs, finds their ends, and forgets a batch that
+        was refused. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
+        replicas = {replica.identity.group: replica for replica in stored_replicas(self._meta_reader)}
+        self._refused, self._logs = None, {
+            group: GroupLog(self._log_reader, group, self.damaged, ends)
+            for group, ends in check_logs(self._log_reader, self._meta_reader, replicas).items()
+        }
+
+    def rows(self, family: int, start: bytes) -> Iterator[tuple[bytes, bytes]]:
+        """The rows of a column family from the key ``start`` on, without those that name this store and its
+        last round. Raises :class:`StoreFailed`, :class:`StoreDamaged`."""
+        for key, value in forward(self.cursor(self._families[family], KEYS_END), start, KEYS_END, 0):
+            if family != META or key not in (ROUND_KEY, STORE_KEY):
+                yield key, value
 
     @property
     def last_round(self) -> int:

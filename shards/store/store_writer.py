@@ -64,9 +64,10 @@ class StoreWriter:
 
         Returns whether the batch is in the store. Raises ``StoreFailed``.
         """
+        is_left_out = batch.is_empty and not _have_reads(waits)
         if waits:
-            self._waits.append((self._next if not batch.is_empty else self._next - 1, waits))
-        if batch.is_empty:
+            self._waits.append((self._next - 1 if is_left_out else self._next, waits))
+        if is_left_out:
             return not self._refused
         number = self._next
         self._next += 1
@@ -117,3 +118,9 @@ class StoreWriter:
         while self._waits and self._waits[0][0] <= self._synced:
             found.extend(self._waits.popleft()[1])
         return found
+
+
+def _have_reads(waits: list[SyncWait]) -> bool:
+    """Whether reads wait for the sync. They need a batch of their own, even an empty one: the sync of an
+    earlier batch may have begun before they arrived."""
+    return any(wait.reads is not None for wait in waits)

@@ -31,12 +31,15 @@ BELOW: Final[dict[str, frozenset[str]]] = {
 
 ROOMS: Final = (
     "ports", "system", "telemetry", "messages", "group", "store", "snapshots", "access", "watches",
-    "balancing", "jobs", "admin", "engine", "process", "peers", "monitoring", "serving", "etcd", "api",
-    "node", "offline",
+    "balancing", "jobs", "admin", "engine", "process", "database", "peers", "monitoring", "serving", "etcd",
+    "api", "node", "offline",
 )
 """The folders of ``shards``. Each one may import those before it."""
 
-CONFINED: Final = {"cbor2": "primitives/wire/codec.py", "rocksdict": "shards/store/rocks.py"}
+CONFINED: Final = {
+    "cbor2": "primitives/wire/codec.py", "rocksdict": "shards/store/rocks.py",
+    "psycopg": "shards/database/connection.py",
+}
 """Libraries that one file alone may import."""
 APART: Final = frozenset({"bench/peers/pipeline.py"})
 """What is measured beside us and shares no code of ours: it may import the same libraries."""
@@ -49,6 +52,10 @@ WORLD: Final = frozenset({
 PURE: Final[dict[str, frozenset[str]]] = {
     "raftgroup/*": WORLD | {"anyio", "os", "datetime"},
     **{f"shards/{room}/*": WORLD | {"anyio"} for room in ROOMS[: ROOMS.index("process")] if room != "store"},
+    **{
+        f"shards/database/{name}.py": WORLD | {"anyio"}
+        for name in ("journal", "steps", "shipping", "writer", "follower", "roles")
+    },
     "router/session/*": WORLD | {"anyio"},
     "router/grpc/*": WORLD | {"anyio"},
     "primitives/*": WORLD,

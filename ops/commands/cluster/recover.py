@@ -1,4 +1,4 @@
-"""``quorate recover``: repairs a cluster that has lost a quorum for good, offline."""
+"""``quorate recover``: repairs a cluster that has lost a quorum for good, or writes in its database."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from quorate.ops.cli.exits import DONE, FAILED, Failure, notice
 from quorate.ops.cli.output import Column, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
+from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.router.lineage import successor_id
 from quorate.shards.offline.recovering import Remains, Survivor
 from quorate.shards.peers.membership import decode_admission, encode_admission
@@ -33,15 +34,18 @@ _COLUMNS: Final = (
 
 
 def recover(
-    directory: Annotated[Path, Parameter(metavar="DIR")], /, *,
+    directory: Annotated[Path | None, Parameter(metavar="DIR")] = None, /, *,
     also: Annotated[Sequence[Path], Parameter(metavar="DIR", read=Path, repeats=True)] = (),
-    yes: Flag = False,
+    database: DatabaseUrl | None = None, database_schema: Schema | None = None, yes: Flag = False,
 ) -> int:
     """Make a surviving node the whole cluster, after the majority was lost for good.
 
     Stop all nodes first. The command lists what has survived, and asks before it changes anything. What only
     the lost nodes had is gone. Never start them again: clients could still reach them. Other nodes then join
     as new ones, with empty directories.
+
+    With --database: accept that a database has lost writes, after a restore or a failover. Processes that
+    wait for this may keep running.
 
     Revisions and fencing tokens go on above all former ones. Programs that were connected lose their
     sessions and go on.
@@ -53,12 +57,19 @@ def recover(
     also
         The data directory of another survivor, or a copy of it. The node takes over what it lacks itself. May
         be repeated. Name all that there are: a node has no replica of some groups, and lags in others.
+    database
+        Instead of a directory: the URL of a PostgreSQL database. Default without DIR: QUORATE_DATABASE.
+    database_schema
+        The cluster's schema in it. Default: quorate.
     yes
         Do not ask.
     """
+    place = directory_or_database(directory, database, database_schema, also=also)
+    if not isinstance(place, Path):
+        return _recover_database(*place, yes=yes)
     try:
         with ExitStack() as opened:
-            own, store = opened.enter_context(_opened(directory))
+            own, store = opened.enter_context(_opened(place))
             others = {str(other): opened.enter_context(_opened(other)) for other in also}
             incarnation = _recover(own, store, others, yes=yes)
     except (DirectoryRefused, StoreDamaged, StoreFailed) as error:
@@ -70,6 +81,17 @@ def recover(
         f"{own.name} is the whole cluster now, in incarnation {incarnation}: start it as before, and "
         "add nodes with `quorate serve --join`"
     )
+    return DONE
+
+
+def _recover_database(url: str, schema: str, *, yes: bool) -> int:
+    from quorate.ops.backups import databases
+
+    incarnation = databases.recover(url, schema, lambda: yes or _confirmed("Go on without the later writes?"))
+    if incarnation is None:
+        notice("nothing was changed")
+        return FAILED
+    notice(f"the cluster is in incarnation {incarnation} now; its processes go on, or can be started")
     return DONE
 
 
@@ -110,7 +132,8 @@ def _recover(
             f"start {directory.name}, and delete the other directory"
         )
     _describe(survivor, {"": directory.name} | {path: other.name for path, (other, _) in others.items()})
-    if not yes and not _confirmed(directory.name):
+    question = f"Make {directory.name} the whole cluster, and give up the others for good?"
+    if not yes and not _confirmed(question):
         return None
     _check_room(directory, [other for other, _ in others.values()])
     now_s = int(time.time())
@@ -148,8 +171,8 @@ def _row(one: Remains, survivors: Mapping[str, str]) -> dict[str, object]:
     }
 
 
-def _confirmed(name: str) -> bool:
+def _confirmed(question: str) -> bool:
     """Asks at the terminal, or reads the answer from standard input."""
-    sys.stderr.write(f"Make {name} the whole cluster, and give up the others for good? Type yes: ")
+    sys.stderr.write(f"{question} Type yes: ")
     sys.stderr.flush()
     return sys.stdin.readline().strip().lower() == "yes"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import time
+from pathlib import Path
 from typing import Annotated, Any, Final
 
 import trio
@@ -16,6 +17,7 @@ from quorate.ops.cli.output import Answer, Format, write_result
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.nodes.config import GROUPS_MAX, check_node_name
+from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.shards.peers.founding import NODES_MAX
 
 app: Final = App("snapshot", help="Backups of the whole cluster: save, verify, restore.")
@@ -88,10 +90,11 @@ async def verify(source: Target, /, *, write: Written = "table") -> int:
 
 @app.command
 def restore(
-    source: Target, data: Directory, /, *, name: str, groups: Positive | None = None,
-    replicas: Positive | None = None,
+    source: Target, data: Directory | None = None, /, *, name: str | None = None,
+    database: DatabaseUrl | None = None, database_schema: Schema | None = None,
+    groups: Positive | None = None, replicas: Positive | None = None,
 ) -> int:
-    """Create the data directory of a new cluster's first node, with everything in a backup.
+    """Create a new cluster with everything in a backup: in its first node's directory, or in a database.
 
     Start the node with `quorate serve`, and let other nodes join it. All sessions have ended, so locks are
     free. Revisions and fencing tokens go on above all former ones. Users, roles and tokens are those of the
@@ -105,6 +108,11 @@ def restore(
         The node's data directory. It must be empty, or not exist.
     name
         The node's name.
+    database
+        Instead of a directory and a name: the URL of a PostgreSQL database. Default without a directory:
+        QUORATE_DATABASE.
+    database_schema
+        The schema in it, which must not have a cluster yet. Default: quorate.
     groups
         Number of data groups. Default: as in the backup. The node evens out their slots while it serves.
     replicas
@@ -114,17 +122,27 @@ def restore(
     from quorate.ops.backups.restoring import restore as restore_backup
     from quorate.shards.offline.restoring import Wishes
 
-    check_node_name(name)
+    place = directory_or_database(data, database, database_schema, name=name, replicas=replicas)
     for flag, value, most in (("groups", groups, GROUPS_MAX), ("replicas", replicas, NODES_MAX)):
         if value is not None and value > most:
             raise UsageError(f"--{flag} {value}: expected a number from 1 to {most}")
     try:
-        summary, restored = restore_backup(newest(source), data, name, Wishes(groups, replicas))
+        if isinstance(place, Path):
+            if name is None:
+                raise UsageError("--name is missing: name the node that gets the directory")
+            check_node_name(name)
+            summary, restored = restore_backup(newest(source), place, name, Wishes(groups, replicas))
+            flags = f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT"
+            start = f"the node with `quorate serve {flags}`"
+        else:
+            from quorate.ops.backups import databases
+
+            summary, restored = databases.restore(newest(source), *place, groups)
+            start = "its processes with `quorate serve --database URL --listen HOST:PORT`"
     except BackupDamaged as error:
         raise Failure(f"{error}; nothing was restored") from None
     notice(
-        f"restored {_line(summary)}; {restored.sessions} sessions ended; start the node with "
-        f"`quorate serve --name {name} --data {data} --listen HOST:PORT --peer HOST:PORT`, and if the "
+        f"restored {_line(summary)}; {restored.sessions} sessions ended; start {start}, and if the "
         "cluster used TLS with --tls-ca, --tls-cert and --tls-key"
     )
     if restored.tokens:
@@ -132,7 +150,7 @@ def restore(
             f"{restored.tokens} tokens are valid as they were at {_moment(summary.time)}: those revoked "
             "since then are valid again, and newer ones are not; see `quorate token ls`, and end what must "
             "not be valid with `quorate token revoke`; if you have no valid token, "
-            f"`quorate access recover {data}` on the node's computer makes one"
+            f"`quorate access recover {data or 'DIR'}` on the node's computer makes one"
         )
     return 0
 

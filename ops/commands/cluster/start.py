@@ -14,14 +14,17 @@ from quorate.ops.cli.program import Parameter
 from quorate.ops.nodes.config import (
     GROUPS_DEFAULT,
     GROUPS_MAX,
+    Failover,
     Leaders,
     Options,
     as_flags,
     etcd_settings,
     merge,
     settings,
+    with_environment,
 )
 from quorate.ops.nodes.config_file import read_file
+from quorate.ops.nodes.database import DatabaseUrl, Schema
 
 PORT: Final = 7400
 DEV_NODES_MAX: Final = 9
@@ -40,6 +43,8 @@ async def serve(
     etcd_tls_min_version: Version | None = None, etcd_compact_after: Duration | None = None,
     etcd_compact_revisions: Whole | None = None,
     advertise: HostPort | None = None,
+    database: DatabaseUrl | None = None, database_schema: Schema | None = None,
+    database_failover: Failover | None = None, takeover: Duration | None = None,
     cluster: Annotated[str | None, Parameter(metavar="LIST")] = None,
     join: Annotated[str | None, Parameter(metavar="HOST:PEERPORT,…")] = None, spare: Flag | None = None,
     label: Annotated[Sequence[str] | None, Parameter(metavar="NAME=VALUE", read=str, repeats=True)] = None,
@@ -60,14 +65,16 @@ async def serve(
 ) -> int:
     """Run one node of a cluster until interrupted.
 
-    It prints "ready: HOST:PORT" when all groups have leaders and the node serves clients.
+    It prints "ready: HOST:PORT" when all groups have leaders and the node serves clients. With --database,
+    one process serves; each other one prints "standby: HOST:PORT" when it could take over.
 
     Parameters
     ----------
     name
-        This node's name in the cluster.
+        This node's name in the cluster. Default with --database: its address.
     data
-        Directory for its data, created if it does not exist. No other node can use it.
+        Directory for its data, created if it does not exist. No other node can use it. With --database it is
+        only a cache, and temporary by default.
     listen
         Address for clients.
     peer
@@ -96,6 +103,16 @@ async def serve(
     advertise
         Address that clients connect to. Default: the address of --listen; if that is 0.0.0.0 or [::], the
         host of --peer or this computer's own address.
+    database
+        Keep all data in this PostgreSQL database, as in postgresql://db/app, instead of on a cluster's disks.
+        PG* variables and password files work as with psql. Default: QUORATE_DATABASE, or none.
+    database_schema
+        The cluster's schema in the database. The first start creates it. Default: quorate.
+    database_failover
+        checked (default): after a failover of the database, only the active process can go on, since it knows
+        whether writes are missing. lossless: replication is synchronous, so a standby can, too.
+    takeover
+        With --database: a standby takes over when the active process was silent for this time. Default: 2s.
     cluster
         All founding nodes: n1=HOST:PEERPORT,n2=…; the same for every node. Default: this node alone.
     join
@@ -164,10 +181,12 @@ async def serve(
         tls_cert=tls_cert, tls_key=tls_key, tls_ca=tls_ca, backup=backup,
         audit=audit, clients_per_address=clients_per_address, clients_per_user=clients_per_user,
         allow_token_only=allow_token_only, cache_mib=cache_mib,
+        database=database, database_schema=database_schema, database_failover=database_failover,
+        takeover=takeover,
     )
     try:
         file = None if config is None else read_file(config, with_data=data is None)
-        chosen = settings(merge(flags, file))
+        chosen = settings(with_environment(merge(flags, file)))
     except Failure as error:
         # A service manager must not try the same file again.
         if config is None or "NOTIFY_SOCKET" in os.environ:

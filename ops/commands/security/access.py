@@ -71,15 +71,16 @@ def recover(directory: Directory, /) -> int:
     Parameters
     ----------
     directory
-        The data directory of a node of the cluster.
+        The data directory of a node of the cluster. With a database: the --data of the active process.
     """
     from quorate.ops.nodes.new_tokens import new_token
     from quorate.shards.node.way_back import USER, leave_token
-    from quorate.shards.store.directory import DirectoryRefused, node_of
+    from quorate.shards.store.directory import DirectoryRefused, is_cache, node_of
 
     text, token = new_token(USER, "made by `quorate access recover`")
     try:
-        node_of(directory)
+        if not is_cache(directory):
+            node_of(directory)
         leave_token(directory, token)
     except DirectoryRefused as error:
         raise Failure(str(error)) from None

@@ -8,11 +8,10 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.world.disk import MemoryNotes
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.engine.flushes import Flushes
 from quorate.shards.ports.settings import EngineSettings
-from quorate.shards.store.log_times import LogTimes
+from quorate.shards.store.log_times import LogTimes, MemoryNotes
 
 pytestmark = pytest.mark.interpreted
 

@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from quorate.bench.world.disk import MemoryNotes
 from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.registry import machines
@@ -27,7 +26,7 @@ from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.effects import Effects
 from quorate.shards.ports.requests import Origin, ProposedEntry
 from quorate.shards.ports.store import ReplicaIdentity, StoredReplica
-from quorate.shards.store.log_times import LogTimes
+from quorate.shards.store.log_times import LogTimes, MemoryNotes
 from tests.helpers.local_group import MemoryRows
 
 GROUP, NODE, SESSION_ID = GroupId(1), NodeId(1), b"s" * 16

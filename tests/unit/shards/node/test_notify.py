@@ -49,7 +49,7 @@ async def test_it_reports_what_the_node_waits_for_and_then_that_it_serves(
     ready, needs = trio.Event(), ["node n2"]
     async with trio.open_nursery() as nursery:
         service = ServiceManager({"NOTIFY_SOCKET": name})
-        nursery.start_soon(service.report, ready, lambda: needs[0], "serving")
+        nursery.start_soon(service.report, ready, lambda: needs[0], lambda: "serving")
         await trio.sleep(2.5)
         assert received(listening) == ["STATUS=waiting for node n2"]
         needs[0] = ""
@@ -77,7 +77,7 @@ async def test_the_watchdog_hears_of_a_busy_loop_but_not_of_one_that_hangs(
     async with trio.open_nursery() as nursery:
         service = ServiceManager({"NOTIFY_SOCKET": name, "WATCHDOG_USEC": "60000"})
         nursery.start_soon(work)
-        nursery.start_soon(service.report, ready, str, "serving")
+        nursery.start_soon(service.report, ready, str, lambda: "serving")
         pings = 0
         with trio.fail_after(GUARD_S):
             while pings < 5:

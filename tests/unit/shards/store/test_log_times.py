@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from quorate.bench.world.disk import MemoryNotes
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Index, Term
 from quorate.shards.engine.elections import FEW
-from quorate.shards.store.log_times import SAVED_MS, LogTimes
+from quorate.shards.store.log_times import SAVED_MS, LogTimes, MemoryNotes
 from tests.helpers.by_snapshot import GROUP, NODES, Engines
 
 RUNS_MS, DOWN_MS = 2000, 700

@@ -1,0 +1,190 @@
+"""A PostgreSQL server in a temporary directory, on loopback."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+VARIABLE: Final = "QUORATE_POSTGRES_BIN"
+"""Names the folder with the programs of the PostgreSQL to use."""
+MISSING: Final = f"no PostgreSQL server is installed: apt-get install postgresql, or set {VARIABLE}"
+OWNER: Final = "app"
+"""An ordinary role, which owns the database of the same name."""
+PASSWORD: Final = "pa55-of-the-app"
+START_S: Final = 60.0
+_PAUSE_S: Final = 0.02
+
+
+def programs() -> Path | None:
+    """The folder with ``initdb`` and its relatives; None if there is none."""
+    if chosen := os.environ.get(VARIABLE):
+        return Path(chosen)
+    debian = sorted(Path("/usr/lib/postgresql").glob("*/bin/initdb"), key=lambda path: float(path.parts[-3]))
+    found = debian[-1] if debian else shutil.which("initdb")
+    return None if found is None else Path(found).resolve().parent
+
+
+def unprivileged() -> dict[str, Any]:
+    """Arguments of ``Popen`` for a program that refuses to run as root."""
+    if os.geteuid():
+        return {}
+    user = pwd.getpwnam("nobody")
+    return {"user": user.pw_uid, "group": user.pw_gid, "extra_groups": []}
+
+
+def unused_port() -> int:
+    """A port on loopback that nothing listens at now."""
+    with socket.socket() as probe:
+        probe.bind(("127.0.0.1", 0))
+        return int(probe.getsockname()[1])
+
+
+def end_with_this_process(server: subprocess.Popen[bytes], folder: Path) -> subprocess.Popen[bytes]:
+    """Starts a process that ends a server and deletes its folder if this one ends, even by KILL."""
+    script = 'read _; kill -QUIT "$1"; sleep 1; rm -rf "$2"'
+    command = ["sh", "-c", script, "sh", str(server.pid), str(folder)]
+    return subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL, start_new_session=True)
+
+
+def stop(server: subprocess.Popen[bytes], watcher: subprocess.Popen[bytes], number: int) -> None:
+    """Ends a server by a signal, and the process that :func:`end_with_this_process` has started for it."""
+    watcher.kill()
+    watcher.communicate()
+    server.send_signal(number)
+    server.wait()
+
+
+class Postgres:
+    """One server. :meth:`close` stops it and deletes its files."""
+
+    def __init__(
+        self, port: int, settings: Mapping[str, str] | None = None, *, primary: Postgres | None = None
+    ) -> None:
+        """Creates and starts a server with the role and the database ``OWNER``, or a replica of ``primary``.
+        Raises RuntimeError."""
+        found = programs()
+        if found is None:
+            raise RuntimeError(MISSING)
+        self.bin: Final = found
+        self.port = port
+        self.settings: Final = dict(settings or {})
+        self.folder: Final = Path(tempfile.mkdtemp(prefix="quorate-postgres-"))
+        self.data: Final = self.folder / "data"
+        self.process: subprocess.Popen[bytes] | None = None
+        self._watcher: subprocess.Popen[bytes] | None = None
+        if user := unprivileged():
+            os.chown(self.folder, user["user"], user["group"])
+        try:
+            if primary is None:
+                self._create()
+            else:
+                self.run("pg_basebackup", *primary.as_superuser, "-D", str(self.data), "-RN", "-cfast")
+                self.start()
+        except BaseException:
+            self.close()
+            raise
+
+    def _create(self) -> None:
+        self.run("initdb", "-D", str(self.data), "-U", "postgres", "-N", "-E", "UTF8", "--locale=C")
+        (self.data / "pg_hba.conf").write_text(
+            "host all postgres 127.0.0.1/32 trust\nhost replication postgres 127.0.0.1/32 trust\n"
+            "host all all 127.0.0.1/32 scram-sha-256\n"
+        )
+        self.start()
+        self.sql(f"CREATE ROLE {OWNER} LOGIN PASSWORD '{PASSWORD}'", database="postgres")
+        self.sql(f"CREATE DATABASE {OWNER} OWNER {OWNER}", database="postgres")
+
+    @property
+    def url(self) -> str:
+        """Of the owner's database."""
+        return url_of(self.port)
+
+    @property
+    def as_superuser(self) -> Sequence[str]:
+        """Options for PostgreSQL's programs."""
+        return "-h", "127.0.0.1", "-p", str(self.port), "-U", "postgres"
+
+    def run(self, program: str, *arguments: str, stdin: str | None = None) -> str:
+        """Runs one of PostgreSQL's programs, and returns its output. Raises RuntimeError."""
+        done = subprocess.run(
+            [str(self.bin / program), *arguments], input=stdin, capture_output=True, text=True, check=False,
+            cwd=self.folder, env=_environment(), **unprivileged(),
+        )
+        if done.returncode:
+            raise RuntimeError(f"{program} failed: {done.stderr.strip()}")
+        return str(done.stdout)
+
+    def sql(self, statements: str, *, database: str = OWNER) -> str:
+        """Runs statements as the superuser, and returns their rows. Raises RuntimeError."""
+        options = "-XAtq", "-v", "ON_ERROR_STOP=1", "-d", database
+        return self.run("psql", *self.as_superuser, *options, stdin=statements).strip()
+
+    def start(self) -> None:
+        """Starts the server, and waits until it accepts connections. Raises RuntimeError."""
+        settings = {
+            "port": str(self.port), "listen_addresses": "127.0.0.1", "unix_socket_directories": "",
+            **self.settings,
+        }
+        options = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
+        with (self.folder / "log").open("ab") as log:
+            self.process = subprocess.Popen(
+                [str(self.bin / "postgres"), "-D", str(self.data), *options], stdin=subprocess.DEVNULL,
+                stdout=log, stderr=log, cwd=self.folder, env=_environment(), **unprivileged(),
+            )
+        self._watcher = end_with_this_process(self.process, self.folder)
+        deadline = time.monotonic() + START_S
+        while not self._is_ready(self.process.pid):
+            if self.process.poll() is not None or time.monotonic() > deadline:
+                raise RuntimeError(f"PostgreSQL does not start: {self.said()[-1000:]}")
+            time.sleep(_PAUSE_S)
+
+    def _is_ready(self, pid: int) -> bool:
+        try:
+            lines = (self.data / "postmaster.pid").read_text().split()
+        except FileNotFoundError:
+            return False
+        return lines[:1] == [str(pid)] and lines[-1] in ("ready", "standby") and self._answers()
+
+    def _answers(self) -> bool:
+        ready = [str(self.bin / "pg_isready"), *self.as_superuser, "-q"]
+        return subprocess.run(ready, check=False, env=_environment()).returncode == 0
+
+    def said(self) -> str:
+        """The server's log."""
+        return (self.folder / "log").read_text(errors="replace")
+
+    def stop(self, number: signal.Signals = signal.SIGINT) -> None:
+        """Stops the server. With SIGQUIT it crashes: it writes nothing more, and recovers at the next start.
+        """
+        if self.process is not None and self._watcher is not None:
+            stop(self.process, self._watcher, number)
+            self.process = self._watcher = None
+
+    def promote(self) -> None:
+        """Makes a replica a primary, on a new timeline."""
+        self.sql("SELECT pg_promote()")
+
+    def close(self) -> None:
+        """Stops the server, and deletes its files."""
+        self.stop(signal.SIGQUIT)
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def url_of(*ports: int) -> str:
+    """The URL of the owner's database at the servers with these ports."""
+    hosts = ",".join(f"127.0.0.1:{port}" for port in ports)
+    return f"postgresql://{OWNER}:{PASSWORD}@{hosts}/{OWNER}"
+
+
+def _environment() -> dict[str, str]:
+    """Without the user's own ``PG*`` variables."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("PG")}

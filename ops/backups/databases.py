@@ -1,0 +1,160 @@
+"""``snapshot restore`` and ``recover`` for a cluster whose data is in a database.
+
+Both make a store in a temporary directory, as they do for a Raft node, and copy it into the journal.
+"""
+
+from __future__ import annotations
+
+import secrets
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from quorate.ops.backups.restoring import Summary, fill
+from quorate.ops.cli.exits import Failure, notice
+from quorate.ops.cli.values import show_seconds
+from quorate.primitives.levels import LEVEL
+from quorate.primitives.wire.succession import is_successor
+from quorate.router.lineage import successor_id
+from quorate.shards.database.cache import CacheDirectory
+from quorate.shards.database.connection import Connection
+from quorate.shards.database.follower import Follower
+from quorate.shards.database.journal import (
+    UNFINISHED,
+    Incompatible,
+    JournalError,
+    Look,
+    NoJournal,
+    Record,
+    finish,
+    objection,
+)
+from quorate.shards.database.postgres import PostgresJournal
+from quorate.shards.database.replacing import replace, seize
+from quorate.shards.database.shipping import Cache
+from quorate.shards.database.steps import NODE_NAME, Identity
+from quorate.shards.offline.recovering import Survivor
+from quorate.shards.offline.restoring import Restored, Wishes
+from quorate.shards.peers.membership import decode_admission, encode_admission
+from quorate.shards.ports.store import StoreDamaged, StoreFailed
+from quorate.shards.store.directory import DirectoryRefused
+from quorate.shards.store.rocks import RocksStore, StoreSettings
+
+PATIENCE_S: Final = 30.0
+QUIET_S: Final = 2.0
+"""A journal that gets no record for this time has no active process."""
+_PAUSE_S: Final = 0.01
+
+
+class _Workplace:
+    """A journal, and a temporary cache. See :class:`quorate.shards.database.follower.Caches`."""
+
+    def __init__(self, journal: PostgresJournal, cache: CacheDirectory) -> None:
+        self.journal: Final = journal
+        self._cache: Final = cache
+
+    def new_store(self) -> RocksStore:
+        return self._cache.new_store()
+
+    async def sleep(self, duration_ms: int) -> None:
+        time.sleep(duration_ms / 1000)  # noqa: ASYNC251 - there is no event loop
+
+
+@contextmanager
+def _workplace(url: str, schema: str) -> Iterator[_Workplace]:
+    try:
+        with (
+            closing(Connection(url, PATIENCE_S)) as connection,
+            closing(CacheDirectory(None, StoreSettings())) as cache,
+        ):
+            yield _Workplace(PostgresJournal(connection, schema), cache)
+    except (JournalError, Incompatible, DirectoryRefused, StoreFailed, StoreDamaged) as error:
+        raise Failure(str(error)) from None
+
+
+def restore(path: Path, url: str, schema: str, groups: int | None) -> tuple[Summary, Restored]:
+    """Founds a cluster in a schema that has none, with everything in a backup. After an interruption, no
+    process serves from the schema until this is repeated. Raises ``BackupDamaged``, Failure."""
+    with _workplace(url, schema) as place:
+        journal = place.journal
+        _check_unused(journal)  # Before the backup is read, which may take minutes.
+        store, store_id = place.new_store(), secrets.token_bytes(16)
+        # The number of replicas stays as it is, for the way back to Raft.
+        summary, restored, admission = fill(path, store, NODE_NAME, store_id, Wishes(groups))
+        finish(journal.create(Record(1, bytes(16), restored.cluster_id, 0, UNFINISHED)))
+        writer = finish(seize(journal, _check_unused(journal) or finish(journal.look())))
+        finish(replace(writer, Cache(store, Identity(store_id, LEVEL, admission)), restored.cluster_id))
+    return summary, restored
+
+
+def _check_unused(journal: PostgresJournal) -> Look | None:
+    """Raises Failure if the schema has a cluster. Returns what an unfinished restore has left."""
+    try:
+        look = finish(journal.look())
+    except NoJournal:
+        return None
+    if look.head.base:
+        raise Failure(
+            f"the schema {journal.schema} has cluster {look.head.cluster.hex()} already: choose another "
+            "--database-schema, or stop its processes and delete it with "
+            f'DROP SCHEMA "{journal.schema}" CASCADE'
+        )
+    return look
+
+
+def recover(url: str, schema: str, is_confirmed: Callable[[], bool]) -> int | None:
+    """Makes what the journal has the whole cluster, under a new id. Returns its incarnation, or None unless
+    the user confirms. Raises Failure."""
+    with _workplace(url, schema) as place:
+        journal = place.journal
+        look = _quiet(journal)
+        follower = Follower(journal, place)
+        while follower.last is None or follower.last.seq < look.head.seq:
+            if not finish(follower.follow(look.head)):
+                raise Failure("the journal has no whole copy: run `quorate snapshot restore` again")
+        cache = follower.cache
+        if cache is None or not follower.is_whole:
+            raise Failure("the journal's last copy is not whole: restore another dump, or a backup")
+        cache.store.load()
+        if not cache.store.replicas():
+            raise Failure(f'the cluster has never served: delete it with DROP SCHEMA "{schema}" CASCADE')
+        survivor = Survivor(cache.store, cache.identity.store_id, partial(time.sleep, _PAUSE_S))
+        _describe(look)
+        if not is_confirmed():
+            return None
+        writer = finish(seize(journal, look))
+        latest = survivor.state.shard_map.cluster_id
+        for report in look.reports:  # The database may be from before an earlier recovery.
+            latest = report.cluster if is_successor(report.cluster, latest) else latest
+        now_s = time.time()
+        cluster = successor_id(latest, int(now_s * 1000))
+        incarnation = survivor.recover(cluster, int(now_s))
+        known = cache.identity
+        if known.admission is not None:
+            admission = decode_admission(known.admission)._replace(cluster_id=cluster)
+            cache.identity = Identity(known.store_id, known.level, encode_admission(admission))
+        finish(replace(writer, cache, cluster))
+    return incarnation
+
+
+def _quiet(journal: PostgresJournal) -> Look:
+    """The journal, unless a process appends to it. Raises Failure."""
+    before = finish(journal.look())
+    time.sleep(max(0.0, QUIET_S - before.head_age_ms / 1000))
+    look = finish(journal.look())
+    if look.head != before.head:
+        raise Failure("a process is active on this database, and still writes: stop all processes first")
+    return look
+
+
+def _describe(look: Look) -> None:
+    head = look.head
+    notice(
+        f"the journal of cluster {head.cluster.hex()} ends with record {head.seq}, written "
+        f"{show_seconds(look.head_age_ms // 1000)} ago; all later writes are lost"
+    )
+    if not objection(look, is_lossless=False):
+        notice("nothing shows that writes are missing, as after a restore from a disk's snapshot")

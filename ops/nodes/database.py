@@ -1,0 +1,73 @@
+"""The options that name a database, for all commands that take ``--database``."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+from typing import Annotated, Final
+
+from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.cli.program import Parameter
+
+DatabaseUrl = Annotated[str, Parameter(metavar="URL")]
+Schema = Annotated[str, Parameter(metavar="NAME")]
+VARIABLE: Final = "QUORATE_DATABASE"
+SCHEMA: Final = "quorate"
+_SCHEMA: Final = re.compile(r"(?!pg_)[a-z0-9_][a-z0-9_-]{0,62}")
+
+
+def url_of_environment() -> str | None:
+    """The URL in ``QUORATE_DATABASE``; None if that is not set, or empty."""
+    return os.environ.get(VARIABLE, "").strip() or None
+
+
+def check_url(url: str) -> str:
+    """Returns ``url`` if it names a database, and loads the driver. Raises Failure."""
+    if not url.strip():
+        raise Failure("--database is empty: expected a URL such as postgresql://db/app")
+    try:
+        from quorate.shards.database.connection import BadUrl, parse_url  # only now is the driver needed
+    except ImportError as error:
+        if "psycopg" not in f"{error.name} {error}" and "pq wrapper" not in str(error):
+            raise
+        raise Failure(
+            "--database needs the driver for PostgreSQL: install Quorate with its extra, as in "
+            "`pip install '.[postgres]'`"
+        ) from None
+    try:
+        parse_url(url)
+    except BadUrl as error:
+        raise Failure(f"--database: {error}") from None
+    return url
+
+
+def check_schema(given: str | None) -> str:
+    """The schema's name, in lower case as SQL takes it. Raises Failure."""
+    name = SCHEMA if given is None else given.strip().lower()
+    if not _SCHEMA.fullmatch(name):
+        raise Failure(
+            f"--database-schema {given}: expected up to 63 letters, digits, '_' and '-', and no pg_ first"
+        )
+    return name
+
+
+def directory_or_database(
+    directory: Path | None, url: str | None, schema: str | None, **of_directory: object
+) -> Path | tuple[str, str]:
+    """The directory of an offline command, or else its database's URL and schema. ``of_directory`` has the
+    options that need a directory. Raises UsageError."""
+    if directory is not None:
+        if url is not None or schema is not None:
+            raise UsageError("a directory belongs to a Raft node, and --database names a database: use one")
+        return directory
+    url = url_of_environment() if url is None else url
+    if url is None:
+        raise UsageError("DIR is missing: name a node's data directory, or a database with --database URL")
+    for flag, value in of_directory.items():
+        if value:
+            raise UsageError(f"--{flag} is for a Raft node's directory: leave it out with a database")
+    try:
+        return check_url(url), check_schema(schema)
+    except Failure as error:
+        raise UsageError(str(error)) from None

@@ -1,0 +1,36 @@
+"""A cluster whose data is in PostgreSQL. Only ``serve --database`` and its relatives load this package.
+
+One process is *active*: an ordinary node, and the only voter of every group. Its RocksDB is a cache. Instead
+of syncing a disk, it appends its batches to a *journal* in the database. *Standbys* replay the journal into
+their own caches, and one takes over when the journal falls silent. All share one node identity.
+
+The safety rules:
+
+1. Record *n* enters only behind record *n - 1* of the expected writer. A takeover is an append by a new
+   writer. Clocks decide only when to try. (``schema.sql``)
+2. Linearizable reads and keepalives wait for an append that began after they arrived. Otherwise a deposed
+   node would answer them. (``EngineSettings.shares_store``)
+3. After any error, timeout or warning, the writer reads the newest record, sends again what is missing, and
+   appends a new record. Only that commit counts: a visible row may not be replicated yet. (``writer.py``)
+4. The writer keeps its latest records, which repair an asynchronous failover. If they do not reach back far
+   enough, it gives up. (``writer.py``)
+5. No process takes over a journal that may lack acknowledged records. (``objection`` in ``journal.py``)
+6. A node that is cut off from the database stops, so that its clients look for another. A deposed one
+   discards its cache. (``roles.py``)
+7. The append that begins a new copy of the store frees only records before the last whole copy.
+   (``schema.sql``)
+
+Without input or output, so that the simulator runs them:
+
+- ``roles.py``: the life of a process, as a standby and as the active one. Start reading here.
+- ``journal.py``: what a process needs from the database
+- ``steps.py``: the contents of records
+- ``shipping.py``: the store as the engine sees it, which turns writes into steps
+- ``writer.py``, ``follower.py``: append records, and replay them
+
+With input and output:
+
+- ``postgres.py``, ``schema.sql``, ``connection.py``: the journal in PostgreSQL
+- ``cache.py``: the directory of the cache
+- ``replacing.py``: ``snapshot restore`` and ``recover``
+"""

@@ -1,0 +1,243 @@
+"""Runs a process of a cluster whose data is in a database: a standby, and the node while it is active.
+
+The process's roles (``shards/database/roles.py``) run on a thread of their own. They tell the event loop when
+to start and stop the node. A standby does not listen for clients, so that they go on to the next address.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import Final
+
+import trio
+
+from quorate.primitives.errors import InvariantViolation
+from quorate.shards.database.cache import CacheDirectory
+from quorate.shards.database.connection import Connection
+from quorate.shards.database.journal import Incompatible, Record, Refused, finish
+from quorate.shards.database.postgres import PostgresJournal
+from quorate.shards.database.roles import Roles, RoleSettings, Stopping, engine_settings
+from quorate.shards.database.shipping import ShippingStore
+from quorate.shards.database.steps import NODE_NAME
+from quorate.shards.monitoring.build import release
+from quorate.shards.monitoring.database import DatabaseProcess
+from quorate.shards.node.node import RunningNode, prepare_node, run_node, serve_operators
+from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
+from quorate.shards.ports.store import StoreDamaged, StoreFailed
+from quorate.shards.process.config import (
+    DatabaseConfig,
+    DirectoryInUse,
+    NodeConfig,
+    NodeFailed,
+    StartError,
+    address_text,
+)
+from quorate.shards.process.logs import log
+from quorate.shards.process.tuning import raise_descriptor_limit
+from quorate.shards.store.directory import DirectoryRefused, InUse
+from quorate.shards.store.rocks import RocksStore, StoreSettings
+from quorate.shards.store.syncer import EventLoop, SyncRequests
+
+STOP_S: Final = 1.5
+"""How long a process that stops waits for the database."""
+_WAIT_S: Final = 0.01
+
+Beside = Callable[[RunningNode], Awaitable[None]]
+"""Runs beside the node, each time that it has started."""
+
+
+async def run_on_database(
+    config: NodeConfig, database: DatabaseConfig, beside: Beside, *,
+    task_status: trio.TaskStatus[DatabaseProcess] = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Runs the process until cancelled. ``config.name`` names the process, and ``config.data`` is ignored.
+
+    Raises :class:`StartError` if the process cannot or must not run, and :class:`NodeFailed` if it had to
+    stop.
+    """
+    raise_descriptor_limit()
+    platform = SystemPlatform()
+    settings = RoleSettings(
+        config.name, address_text(config.advertise), release(), round(database.takeover_s * 1000),
+        database.is_lossless,
+    )
+    await prepare_node(config, platform.network)
+    with ExitStack() as opened:
+        try:
+            sizes = StoreSettings(cache_bytes=config.store_cache_bytes, owns_process=config.owns_process)
+            cache = opened.enter_context(closing(CacheDirectory(database.cache, sizes)))
+        except (DirectoryRefused, StoreFailed) as error:
+            raise (DirectoryInUse if isinstance(error, InUse) else StartError)(str(error)) from error
+        connection = opened.enter_context(closing(Connection(database.url, database.takeover_s)))
+        host = _Host(cache)
+        journal = PostgresJournal(connection, database.schema)
+        roles = Roles(journal, host, settings, platform.clock, platform.random, cache.seen)
+        process = DatabaseProcess(roles, lambda: connection.place, database.schema)
+        node = replace(config, name=NODE_NAME, data=cache.path, cluster={NODE_NAME: (config.advertise[0], 0)})
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(_run_roles, roles)
+            task_status.started(process)
+            try:
+                await host.run(node, process, beside)
+            finally:
+                connection.hurry(STOP_S)
+                host.is_stopping.set()
+
+
+async def _run_roles(roles: Roles) -> None:
+    try:
+        with trio.CancelScope(shield=True):  # The thread must run, even to find that the process stops.
+            await trio.to_thread.run_sync(finish, roles.run(), thread_name="journal")
+    except (Refused, Incompatible) as error:
+        raise StartError(str(error)) from error
+    except (StoreFailed, StoreDamaged) as error:
+        raise NodeFailed(f"the cache failed; a new start rebuilds it from the database: {error}") from error
+
+
+class _Tenure:
+    """One run of the node."""
+
+    def __init__(self, store: ShippingStore, cluster: bytes) -> None:
+        self.store: Final = store
+        self.cluster: Final = cluster
+        self.scope: Final = trio.CancelScope()
+        self.syncs: _Syncs | None = None
+        self.has_syncs: Final = threading.Event()
+        self.has_ended: Final = threading.Event()
+
+
+class _Syncs(SyncRequests):
+    """The node's syncer. The thread of the roles outlives the node's poller, and must not call it then."""
+
+    __slots__ = ("_is_closed", "_lock")
+
+    def __init__(self, loop: EventLoop, done: SyncDone) -> None:
+        super().__init__(loop, done)
+        self._lock: Final = threading.Lock()
+        self._is_closed = False
+
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+        super().close()
+
+    def synced(self, round_number: int) -> None:
+        with self._lock:
+            if not self._is_closed:
+                super().synced(round_number)
+
+
+class _Host:
+    """See :class:`quorate.shards.database.roles.Host`. Only :meth:`run` runs on the event loop."""
+
+    def __init__(self, cache: CacheDirectory) -> None:
+        self._cache: Final = cache
+        self._loop: Final = trio.lowlevel.current_trio_token()
+        self._start, self._starts = trio.open_memory_channel[_Tenure](math.inf)
+        self._tenure: _Tenure | None = None
+        self.is_stopping: Final = threading.Event()
+        """Set when the node has stopped for good."""
+
+    async def run(self, config: NodeConfig, process: DatabaseProcess, beside: Beside) -> None:
+        """Runs the node whenever the roles want it, and serves only operators in between."""
+        while True:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(serve_operators, config, process)
+                tenure = await self._starts.receive()
+                nursery.cancel_scope.cancel()
+            node = replace(config, engine=engine_settings(config.engine, tenure.cluster))
+            try:
+                with tenure.scope:
+                    async with trio.open_nursery() as nursery:
+                        run = partial(run_node, node, platform=_Platform(tenure, process))
+                        nursery.start_soon(beside, await nursery.start(run))
+            finally:
+                tenure.has_ended.set()
+
+    def new_store(self) -> RocksStore:
+        return self._cache.new_store()
+
+    async def sleep(self, duration_ms: int) -> None:
+        if self.is_stopping.wait(duration_ms / 1000):
+            raise Stopping
+
+    def start_node(self, store: ShippingStore, cluster: bytes) -> None:
+        self._tenure = _Tenure(store, cluster)
+        self._loop.run_sync_soon(self._start.send_nowait, self._tenure)
+
+    async def wanted(self, timeout_ms: int) -> int | None:
+        tenure = self._tenure
+        if self.is_stopping.is_set() or tenure is None:
+            raise Stopping
+        if tenure.syncs is None:
+            tenure.has_syncs.wait(timeout_ms / 1000)
+            return None
+        return tenure.syncs.take(timeout_ms / 1000)
+
+    def synced(self, round_number: int) -> None:
+        if self._tenure is not None and self._tenure.syncs is not None:
+            self._tenure.syncs.synced(round_number)
+
+    async def stop_node(self) -> None:
+        tenure, self._tenure = self._tenure, None
+        if tenure is not None:
+            self._loop.run_sync_soon(tenure.scope.cancel)
+            while not (self.is_stopping.is_set() or tenure.has_ended.wait(_WAIT_S)):
+                pass
+
+    def changed(self, event: str, is_problem: bool) -> None:
+        (log.warning if is_problem else log.info)(event)
+
+    def looked(self, seen: Record | None) -> None:
+        if seen is not None:
+            self._cache.note_seen(seen)
+
+
+class _Platform(SystemPlatform):
+    """This computer, with the journal in place of the disk."""
+
+    def __init__(self, tenure: _Tenure, process: DatabaseProcess) -> None:
+        super().__init__()
+        self._tenure: Final = tenure
+        self._process: Final = process
+
+    @contextmanager
+    def open_store(self, config: NodeConfig) -> Iterator[NodeStore]:
+        store = self._tenure.store
+        yield NodeStore(_Identity(store), store, self._start_syncer, store.cache.store.space, self._process)
+
+    def _start_syncer(self, loop: EventLoop, done: SyncDone, failed: SyncFailed) -> _Syncs:
+        syncs = self._tenure.syncs = _Syncs(loop, done)
+        self._tenure.has_syncs.set()
+        return syncs
+
+
+class _Identity:
+    """See :class:`quorate.shards.peers.founding.NodeRecord`. The node is alone, so only its level changes."""
+
+    def __init__(self, store: ShippingStore) -> None:
+        identity = store.cache.identity
+        self.store_id: Final = identity.store_id
+        self.admission: Final = identity.admission
+        self.founding: Final = None if identity.admission else {NODE_NAME: identity.store_id}
+        self._store: Final = store
+
+    def raise_level(self, level: int) -> None:
+        self._store.raise_level(level)
+
+    def record_founding(self, stores: Mapping[str, bytes]) -> None:
+        raise InvariantViolation("the node of a database founds another cluster")
+
+    def record_admission(self, admission: bytes) -> None:
+        raise InvariantViolation("the node of a database joins a cluster")
+
+    def unbind(self) -> None:
+        raise InvariantViolation("the node of a database joins a cluster")
+
+    def mark_removed(self, reason: str) -> None:
+        raise InvariantViolation(f"the node of a database was removed: {reason}")

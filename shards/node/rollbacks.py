@@ -1,0 +1,53 @@
+"""Notices a client that has seen more than the cluster's database has.
+
+A database that is set back by a snapshot of its disk looks like one that has only crashed. If no process has
+survived either, only clients know. A client that reconnects names the revisions that it has seen. A node
+starts from everything that earlier ones have acknowledged, so its groups must have reached those by then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from quorate.primitives.wire.ids import GroupId
+from quorate.router.wire.connection import Hello
+from quorate.shards.engine.engine import Engine
+
+_STARTING: Final = "the node is still applying what the former active process has written"
+
+
+class Rollbacks:
+    """Checks the greetings of one start of a node."""
+
+    def __init__(self, engine: Engine, found: Callable[[str], object]) -> None:
+        """``found`` gets a text for the operator."""
+        self._engine: Final = engine
+        self._found: Final = found
+        self._started: dict[int, int] | None = None
+        """The revision of each group when the node had caught up."""
+
+    def refusal(self, hello: Hello) -> str:
+        """Why the node must not serve this client now; empty if it may."""
+        engine, seen = self._engine, hello.seen
+        groups, shard_map = engine.groups, engine.shard_map
+        if self._started is None and engine.ready and all(one.applied_inherited for one in groups.values()):
+            self._started = {group: driver.applying.revision for group, driver in groups.items()}
+        if seen is None or shard_map is None or seen.cluster_id != shard_map.cluster_id:
+            return ""
+        if engine.boot_id in seen.boot_ids:  # It may have seen more from this node itself.
+            return ""
+        for group, revision in seen.revisions:
+            if self._started is None:
+                driver = groups.get(GroupId(group))
+                if driver is not None and driver.applying.revision < revision:
+                    return _STARTING
+            elif self._started.get(group, revision) < revision:
+                text = (
+                    f"has seen revision {revision} of group {group}, but the database had only "
+                    f"{self._started[group]}: it has lost writes, and may hand out old fencing tokens; stop "
+                    "all processes, and run `quorate recover --database`"
+                )
+                self._found(f"the client {hello.name!r} {text}")
+                return f"this client {text}"
+        return ""

@@ -1,0 +1,164 @@
+"""Data moves between Raft and a database, and a database that has lost writes hands out no old tokens."""
+
+import shutil
+import signal
+import subprocess
+
+import pytest
+
+import quorate.blocking
+import quorate.testing
+from quorate.bench.nodes.process import NodeProcess
+from tests.helpers.databases import a_cluster, a_server
+from tests.helpers.devprocess import quorate as command
+from tests.helpers.waiting import GUARD_S, wait_until
+
+pytestmark = pytest.mark.cluster
+RECOVER = "run `quorate recover --database`"
+
+
+def done(*arguments, **options):
+    result = command(*arguments, **options)
+    assert result.returncode == 0, result.stderr
+    return result
+
+
+def next_token(client):
+    with client.lock("nightly") as grant:
+        return grant.token
+
+
+def test_a_cluster_moves_from_raft_into_a_database_and_back(cluster, tmp_path):
+    entries = {f"key {number}": bytes([number]) * 300_000 for number in range(12)}
+    with quorate.testing.cluster(1) as raft, quorate.blocking.connect(raft.url) as client:
+        for key, value in entries.items():
+            client.map("large").put(key, value)
+        first = next_token(client)
+        done("snapshot", "save", str(tmp_path / "raft"), url=raft.url)
+    done("snapshot", "restore", str(tmp_path / "raft"), *cluster.place)
+    again = command("snapshot", "restore", str(tmp_path / "raft"), *cluster.place)
+    assert (again.returncode, "has cluster" in again.stderr) == (1, True)
+
+    cluster.start(0)
+    with quorate.blocking.connect(cluster.url) as client:
+        assert dict(client.map("large").items()) == entries
+        second = next_token(client)
+        client.map("large").put("more", 1)
+        done("snapshot", "save", str(tmp_path / "database"), url=cluster.url)
+    cluster.stop()
+
+    done("snapshot", "restore", str(tmp_path / "database"), str(tmp_path / "n1"), "--name", "n1")
+    flags = ["--name", "n1", "--data", str(tmp_path / "n1"), "--listen", cluster.addresses[0]]
+    node = NodeProcess(flags, tmp_path / "log")
+    try:
+        node.wait_until_ready()
+        with quorate.blocking.connect(cluster.url) as client:
+            assert dict(client.map("large").items()) == {**entries, "more": 1}
+            assert first < second < next_token(client)
+    finally:
+        node.end()
+
+
+def test_a_restored_dump_serves_only_after_recover_and_then_with_higher_tokens(cluster, server):
+    cluster.start(0)
+    with quorate.blocking.connect(cluster.url) as client:
+        client.map("users").put("early", 1)
+        dump = server.run("pg_dump", *server.as_superuser, "-n", cluster.schema, "app")
+        client.map("users").put("late", 1)
+        token = max(next_token(client) for _ in range(5))
+        refusal = command("recover", *cluster.place, "--yes")
+        assert (refusal.returncode, "a process is active" in refusal.stderr) == (1, True)
+        cluster.stop()
+        server.sql(f"DROP SCHEMA {cluster.schema} CASCADE;\n{dump}")
+
+        cluster.launch(1, "--database-failover", "lossless")
+        cluster.wait_for_log(1, "restored from a dump")
+        assert command("recover", *cluster.place, stdin="no\n").returncode == 1
+        assert not cluster.running[1].last_line().startswith("ready:")
+        done("recover", *cluster.place, stdin="yes\n")
+        assert dict(client.map("users").items()) == {"early": 1}
+        assert next_token(client) > token
+
+
+@pytest.mark.long("faults")
+def test_an_interrupted_recovery_lets_no_process_serve(cluster, server):
+    cluster.start(0)
+    with quorate.blocking.connect(cluster.url) as client:
+        token = next_token(client)
+    cluster.stop()
+    server.sql(
+        "CREATE FUNCTION public.fail() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'no space'; END $$;"
+        f"CREATE TRIGGER at_the_end BEFORE INSERT ON {cluster.schema}.journal FOR EACH ROW "
+        "WHEN (NEW.timeline > 0) EXECUTE FUNCTION public.fail()"
+    )
+    assert "no space" in command("recover", *cluster.place, "--yes").stderr
+    server.sql("DROP FUNCTION public.fail CASCADE")
+    cluster.launch(0, "--database-failover", "lossless")
+    cluster.wait_for_log(0, "run it again")
+    done("recover", *cluster.place, "--yes")
+    with quorate.blocking.connect(cluster.url) as client:
+        assert next_token(client) > token
+
+
+class DiskSnapshot:
+    """The files of a server as a crash leaves them. The database cannot tell that they have returned."""
+
+    def __init__(self, server):
+        self._server, self._copy = server, server.folder / "snapshot"
+        server.stop(signal.SIGQUIT)
+        subprocess.run(["cp", "-a", server.data, self._copy], check=True)
+        server.start()
+
+    def restore(self):
+        self._server.stop(signal.SIGQUIT)
+        shutil.rmtree(self._server.data)
+        self._copy.rename(self._server.data)
+        self._server.start()
+
+
+@pytest.mark.long("faults", but_first=True)
+@pytest.mark.parametrize("witness", ["client", "standby", "cache", "late cache"])
+def test_a_client_or_process_that_has_seen_more_than_a_disk_snapshot_says_so(witness, tmp_path):
+    cache = "--data", str(tmp_path / "cache")
+    with a_server() as server, a_cluster(server.url, tmp_path) as cluster:
+        cluster.start(0, *cache)
+        with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client:
+            next_token(client)
+            cluster.end(0)
+            snapshot = DiskSnapshot(server)
+            cluster.start(0, *cache)
+            token = max(next_token(client) for _ in range(5))
+            if witness == "standby":
+                cluster.start(1)
+                cluster.running[1].process.send_signal(signal.SIGSTOP)
+            cluster.end(0)
+            if witness != "client":
+                client.close()
+            snapshot.restore()
+
+            if witness == "client":
+                cluster.start(1)
+                cluster.wait_for_log(1, RECOVER)
+                wait_until(lambda: RECOVER in "".join(client.failures.values()))
+                with quorate.blocking.connect(cluster.url) as other:
+                    assert RECOVER in other.status()["database"]["lost_writes"]
+                cluster.end(1)
+            elif witness == "late cache":
+                cluster.start(2)
+                cluster.launch(0, *cache)
+                cluster.wait_for_log(2, "no longer active: the database has lost records that p0 has seen")
+            else:
+                number = 1 if witness == "standby" else 0
+                if witness == "standby":
+                    cluster.running[1].process.send_signal(signal.SIGCONT)
+                else:
+                    cluster.launch(0, *cache)
+                cluster.wait_for_log(number, RECOVER)
+                cluster.end(number)
+                cluster.launch(2)  # It knows nothing itself.
+                cluster.wait_for_log(2, f"lost records that p{number} has seen")
+        done("recover", *cluster.place, "--yes")
+        if not cluster.running:
+            cluster.start(2)
+        with quorate.blocking.connect(cluster.url) as client:
+            assert next_token(client) > token

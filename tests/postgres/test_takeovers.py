@@ -1,0 +1,93 @@
+"""Standbys take over from a process that is killed, stopped or frozen, and programs go on."""
+
+import signal
+import subprocess
+import sys
+
+import pytest
+
+import quorate.blocking
+from tests.helpers.databases import a_cluster
+from tests.helpers.devprocess import environment
+from tests.helpers.waiting import GUARD_S, wait_until
+
+pytestmark = pytest.mark.cluster
+
+
+def test_a_program_keeps_its_lock_and_its_watch_through_a_kill_a_stop_and_a_freeze(cluster):
+    cluster.start(0)
+    cluster.start(1)
+    with quorate.blocking.connect(cluster.url, session_timeout=GUARD_S) as client:
+        counts = client.map("counts")
+        counts.put("takeovers", 0)
+        with client.lock("nightly") as grant, counts.watch() as changes:
+            for count, how in enumerate((signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP), start=1):
+                active = cluster.active()
+                if how == signal.SIGSTOP:
+                    cluster.running[active].process.send_signal(how)
+                else:
+                    assert cluster.end(active, how) == (0 if how == signal.SIGTERM else -how)
+                counts.put("takeovers", count)
+                assert next(changes).value == count
+                assert client.status()["database"]["name"] == f"p{1 - active}"
+                if how != signal.SIGSTOP:
+                    cluster.start(active)
+            cluster.running[active].process.send_signal(signal.SIGCONT)
+            cluster.wait_for_log(active, "another process has taken over")
+            wait_until(lambda: cluster.running[active].last_line().startswith("standby:"))
+            with quorate.blocking.connect(cluster.url) as other:
+                assert other.lock("nightly").try_acquire() is None
+        with client.lock("nightly") as later:
+            assert later.token > grant.token
+
+
+def test_a_process_that_stops_hands_over_without_a_wait(server, tmp_path):
+    with a_cluster(server.url, tmp_path, "--takeover", "1h") as cluster:
+        cluster.start(0)
+        cluster.start(1)
+        with quorate.blocking.connect(cluster.url) as client:
+            client.counter("visits").add(1)
+            assert cluster.end(0) == 0
+            assert client.counter("visits").add(1) == 2
+            assert [one["name"] for one in client.status()["database"]["processes"]] == ["p1"]
+
+
+def test_processes_that_start_together_found_one_cluster(cluster):
+    for number in range(3):
+        cluster.launch(number)
+    lines = [cluster.running[number].wait_until_ready().partition(":")[0] for number in range(3)]
+    assert sorted(lines) == ["ready", "standby", "standby"]
+
+
+@pytest.mark.long("faults")
+def test_a_time_to_live_goes_on_at_the_process_that_takes_over(cluster):
+    cluster.start(0)
+    cluster.start(1)
+    with quorate.blocking.connect(cluster.url) as client:
+        entries = client.map("entries", partitions=1)
+        entries.put("brief", 1, ttl=3600)
+        wait_until(lambda: entries.ttl("brief") < 3596)
+        cluster.end(0)
+        assert entries.ttl("brief") < 3597
+
+
+def test_a_killed_process_leaves_no_temporary_cache_behind_for_good(cluster, tmp_path):
+    cluster.start(0)
+    cluster.end(0, signal.SIGKILL)
+    [left] = tmp_path.glob("quorate-cache-*")
+    cluster.start(0)
+    assert not left.exists()
+    cluster.end(0)
+    assert not list(tmp_path.glob("quorate-cache-*"))
+
+
+def test_a_node_without_a_database_loads_none_of_it():
+    program = (
+        "import sys, quorate.ops.commands.cluster.start, quorate.ops.nodes.serve, "
+        "quorate.shards.monitoring.http_port; "
+        "print([name for name in sys.modules if 'psycopg' in name or 'shards.database' in name])"
+    )
+    done = subprocess.run(
+        [sys.executable, "-P", "-c", program], env=environment(), capture_output=True, text=True, check=True
+    )
+    assert done.stdout == "[]\n"
