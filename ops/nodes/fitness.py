@@ -131,44 +131,44 @@ def _findings(it: Computer, groups: int) -> Iterator[Finding]:
     yield _synced(sorted(it.syncs_ms))
     yield _kept(it.filesystem)
     wanted = (groups + 1) * LOG_BYTES
-    yield _judged(
+    yield judged(
         "free space", _size(it.space), -it.space, -wanted, -SPACE_UNFIT,
         f"{groups} groups may need {_size(wanted)} for their logs alone",
     )
-    yield _judged(
+    yield judged(
         "pauses", f"up to {it.pause_ms:.0f} ms", it.pause_ms, PAUSE_WEAK_MS, PAUSE_UNFIT_MS,
         "followers replace a leader that is silent for 500 ms: something else takes the processors, perhaps "
         "another virtual machine",
     )
-    yield _judged(
+    yield judged(
         "processors", f"{it.processors:g}", -it.processors, -PROCESSORS_WEAK, -0.5,
         "a node uses one, and a second one for syncs and compactions",
     )
-    yield _judged(
+    yield judged(
         "speed", f"{it.steps:.0f} million steps a second", -it.steps, -STEPS_WEAK, -STEPS_WEAK / 10,
         "a node serves less than half of the documented load",
     )
     yield _built(it.python_build)
-    yield _judged(
+    yield judged(
         "memory", "unknown" if it.memory == math.inf else _size(it.memory), -it.memory, -MEMORY_WEAK,
         -MEMORY_UNFIT, "a node with much data needs 300 MB, and the system some to cache its tables",
     )
-    yield _judged(
+    yield judged(
         "clock rate", f"off by {100 * it.drift:.3f} %", it.drift, DRIFT_UNFIT, DRIFT_UNFIT,
         "leases need clocks that agree to 2 %: correct the time service",
     )
-    yield _judged(
+    yield judged(
         "clock", f"{it.clock_us:.2f} µs to read", it.clock_us, CLOCK_WEAK_US, math.inf,
         "choose a faster clock source, such as tsc or kvm-clock",
     )
     clients = max(it.files - FILES_RESERVED, it.files / 4)
-    yield _judged(
+    yield judged(
         "open files", "no limit" if it.files == math.inf else f"{it.files:.0f}", -clients, -CLIENTS_WEAK, 0,
         f"they allow {clients:.0f} clients: raise the hard limit, such as LimitNOFILE of systemd",
     )
 
 
-def _judged(check: str, found: str, value: float, weak: float, unfit: float, reason: str) -> Finding:
+def judged(check: str, found: str, value: float, weak: float, unfit: float, reason: str) -> Finding:
     """Judges a value of which less is better."""
     verdict: Verdict = "unfit" if value > unfit else "weak" if value > weak else "fit"
     return Finding(check, found, verdict, "" if verdict == "fit" else reason)
@@ -178,7 +178,7 @@ def _synced(ordered: Sequence[float]) -> Finding:
     if not ordered:
         return Finding("disk sync", "not measured", "unfit", "the disk has no space left: free some")
     usual, slow = ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
-    return _judged(
+    return judged(
         "disk sync", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow, SYNC_WEAK_MS, SYNC_UNFIT_MS,
         "every write waits for it: use a local SSD that nothing else writes to",
     )

@@ -1,0 +1,211 @@
+"""Judges whether a PostgreSQL database is fit for a cluster. ``database_trial.py`` measures it."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from quorate.ops.nodes.fitness import Finding, judged
+
+ROUND_TRIP_WEAK_MS: Final = 5.0
+"""The zones of one region are less than 2 ms apart."""
+COMMIT_WEAK_MS: Final = 20.0
+"""A disk's sync, and then a replica's."""
+COMMIT_UNFIT: Final = 0.1
+"""Of the takeover time. A database that often takes so long will take all of that time under load."""
+LONGEST_WEAK: Final = 0.25
+LONGEST_UNFIT: Final = 0.5
+"""Of the takeover time."""
+RATE_WEAK: Final = 10.0
+"""MiB a second. Each byte of a value reaches the database up to five times."""
+RATE_UNFIT: Final = 1.0
+SETTINGS: Final = (
+    "server_version", "fsync", "full_page_writes", "synchronous_commit", "synchronous_standby_names",
+)
+_ARCHIVERS: Final = ("pg_basebackup", "pg_receivewal", "barman_receive_wal", "barman_streaming_backup")
+"""Programs that receive the log like replicas, but cannot be promoted."""
+_COUNTED: Final = re.compile(r"\s*(?:first|any)?\s*(\d+)\s*\((.*)\)\s*", re.DOTALL)
+_NAME: Final = re.compile(r'"((?:[^"]|"")*)"|([^\s,]+)')
+_LOSSLESS: Final = "lossless failover"
+_CHECKED: Final = "keep the default, --database-failover checked"
+
+
+class Receiver(NamedTuple):
+    """A row of ``pg_stat_replication``, as far as an ordinary role sees it."""
+
+    name: str
+    is_logical: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Commits:
+    """Times of appends to a journal."""
+
+    small_ms: Sequence[float] = ()
+    large_ms: Sequence[float] = ()
+    """Of records of 1 MiB."""
+    failure: str = ""
+    """The error that ended the measurement; empty if there was none."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Database:
+    """What was measured."""
+
+    settings: Mapping[str, str]
+    """Has all of :data:`SETTINGS`."""
+    receivers: Sequence[Receiver] | None
+    """None if the role may not see them."""
+    round_trips_ms: Sequence[float]
+    commits: Commits | None
+    """None if the role may not create a schema."""
+    has_schema: bool
+    """Whether the role may create tables in an existing schema."""
+
+
+def judge(it: Database, takeover_s: float) -> list[Finding]:
+    """Whether the database is fit for processes with this ``--takeover``."""
+    return list(_findings(it, 1000 * takeover_s))
+
+
+def _findings(it: Database, takeover_ms: float) -> Iterator[Finding]:
+    yield Finding("version", f"PostgreSQL {it.settings['server_version'].split()[0]}", "fit", "")
+    usual, slow = _percentiles(it.round_trips_ms)
+    yield judged(
+        "round trip", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", usual, ROUND_TRIP_WEAK_MS, math.inf,
+        "every write and linearizable read waits for one: run the processes near the database",
+    )
+    if it.commits is None:
+        yield _not_measured(it.has_schema)
+    elif it.commits.failure:
+        yield Finding("commit", "failed", "unfit", it.commits.failure)
+    else:
+        yield from _commits(it.commits, takeover_ms)
+    yield from _durability(it.settings)
+    yield from _replication(it)
+
+
+def _percentiles(times: Sequence[float]) -> tuple[float, float]:
+    """The median and the 99th percentile."""
+    ordered = sorted(times)
+    return ordered[len(ordered) // 2], ordered[math.ceil(len(ordered) * 0.99) - 1]
+
+
+def _not_measured(has_schema: bool) -> Finding:
+    if has_schema:
+        reason = (
+            "the role may not create a scratch schema, and the check touches no existing one: run it as a "
+            "role that has CREATE on the database"
+        )
+        return Finding("commit", "not measured", "weak", reason)
+    reason = "the role may neither create a schema nor use one: grant it CREATE on the database, or a schema"
+    return Finding("commit", "not measured", "unfit", reason)
+
+
+def _commits(commits: Commits, takeover_ms: float) -> Iterator[Finding]:
+    usual, slow = _percentiles(commits.small_ms)
+    yield judged(
+        "commit", f"{usual:.2f} ms, 99th percentile {slow:.2f} ms", slow, COMMIT_WEAK_MS,
+        COMMIT_UNFIT * takeover_ms,
+        "every write and linearizable read waits for one: give the database and its synchronous replicas "
+        "faster disks, or less other work",
+    )
+    longest = max(*commits.small_ms, *commits.large_ms)
+    yield judged(
+        "longest commit", f"{longest:.0f} ms", longest, LONGEST_WEAK * takeover_ms,
+        LONGEST_UNFIT * takeover_ms,
+        f"a standby takes over when a commit takes {takeover_ms:.0f} ms: find what stalls the database, or "
+        "raise --takeover",
+    )
+    rate = 1000 * len(commits.large_ms) / sum(commits.large_ms)
+    yield judged(
+        "large records", f"{rate:.1f} MiB a second", -rate, -RATE_WEAK, -RATE_UNFIT,
+        "this limits large values and copies of the store: use a faster network, or faster disks",
+    )
+
+
+def _durability(settings: Mapping[str, str]) -> Iterator[Finding]:
+    if settings["fsync"] == "on":
+        yield Finding("fsync", "on", "fit", "")
+    else:
+        reason = "a power failure loses acknowledged writes, and fencing tokens repeat: set fsync = on"
+        yield Finding("fsync", "off", "unfit", reason)
+    if settings["full_page_writes"] == "on":
+        yield Finding("full_page_writes", "on", "fit", "")
+    else:
+        reason = "a power failure can corrupt the journal: turn it on, unless the storage never tears a page"
+        yield Finding("full_page_writes", "off", "weak", reason)
+    level = settings["synchronous_commit"]
+    if level in ("off", "local"):
+        yield Finding("synchronous_commit", f"{level}, but on for Quorate's commits", "fit", "")
+    elif level == "remote_write" and settings["synchronous_standby_names"].strip():
+        reason = "replicas confirm a commit before they sync it: set it to on for this role"
+        yield Finding("synchronous_commit", level, "weak", reason)
+    else:
+        yield Finding("synchronous_commit", level, "fit", "")
+
+
+def _replication(it: Database) -> Iterator[Finding]:
+    """An ordinary role does not see ``sync_state``, so this matches names as the server does."""
+    setting = it.settings["synchronous_standby_names"].strip()
+    needed, names = _standby_names(setting)
+    if it.receivers is None:
+        yield Finding(
+            "replication", f"cannot be seen; synchronous_standby_names is {setting or 'empty'}", "weak",
+            "the role may not read pg_stat_replication and pg_replication_slots: run the check as one that "
+            "may" + ("" if needed else "; any replica is asynchronous"),
+        )
+        yield Finding(_LOSSLESS, "unknown" if needed else "not justified", "weak", _CHECKED)
+        return
+    replicas = [one for one in it.receivers if not one.is_logical and one.name not in _ARCHIVERS]
+    listed = [one for one in it.receivers if "*" in names or one.name.lower() in names]
+    found = _replicated(setting, needed, listed, replicas)
+    yield found
+    if found.verdict == "fit" and it.settings["synchronous_commit"] != "remote_write":
+        yield Finding(_LOSSLESS, f"justified if failovers promote only {_named(replicas, ' or ')}", "fit", "")
+    else:
+        yield Finding(_LOSSLESS, "not justified", "weak", _CHECKED)
+
+
+def _replicated(
+    setting: str, needed: int, listed: Sequence[Receiver], replicas: Sequence[Receiver]
+) -> Finding:
+    """``needed`` of the ``listed`` receivers confirm each commit."""
+    if len(listed) < needed:
+        return Finding(
+            "replication", f"{len(listed)} of {needed} synchronous replicas connected", "unfit",
+            f"commits wait for synchronous_standby_names = {setting}: start the replicas, or correct it",
+        )
+    if not replicas:
+        return Finding(
+            "replication", "no replica", "weak",
+            "while this server is down, all calls wait and leases end: add a synchronous replica, unless the "
+            "provider replicates the storage, which this check cannot see",
+        )
+    if not any(one in listed for one in replicas):
+        return Finding(
+            "replication", f"asynchronous to {_named(replicas)}", "weak",
+            "a failover can lose acknowledged writes: name the replicas in synchronous_standby_names",
+        )
+    if len(listed) > needed or not all(one in listed for one in replicas):
+        return Finding(
+            "replication", f"partly asynchronous to {_named(replicas)}", "weak",
+            f"a commit waits only for {setting}: a failover can lose acknowledged writes, unless it promotes "
+            "a replica that has confirmed them all",
+        )
+    return Finding("replication", f"synchronous to {_named(replicas)}", "fit", "")
+
+
+def _standby_names(setting: str) -> tuple[int, set[str]]:
+    """How many replicas confirm a commit, and the names of the candidates in lower case."""
+    counted = _COUNTED.fullmatch(setting.lower())
+    found = _NAME.findall(counted[2] if counted else setting.lower())
+    names = {plain or quoted.replace('""', '"') for quoted, plain in found}
+    return int(counted[1]) if counted else min(len(names), 1), names
+
+
+def _named(replicas: Sequence[Receiver], between: str = ", ") -> str:
+    return between.join(sorted(one.name or "a replica without a name" for one in replicas))

@@ -1,0 +1,157 @@
+"""Measures a PostgreSQL database for ``quorate check perf --database``. This module loads the driver.
+
+The commits are those of a real journal, in a scratch schema. They wait for disks and replicas as a cluster's
+commits do. Creating and dropping the schema waits for no replica, so that it works if one is missing.
+"""
+
+from __future__ import annotations
+
+import secrets
+import signal
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from typing import Final
+
+from quorate.ops.cli.exits import Failure
+from quorate.ops.cli.signals import not_ignored
+from quorate.ops.nodes.database_fitness import SETTINGS, Commits, Database, Receiver
+from quorate.shards.database.connection import Connection
+from quorate.shards.database.journal import JournalError, Record, Refused, finish
+from quorate.shards.database.postgres import PostgresJournal
+
+PREFIX: Final = "quorate_check_"
+"""Of the scratch schema's name."""
+_PATIENCE_S: Final = 5.0
+"""The time limit of a statement, unless the takeover time is longer."""
+_ROUND_TRIPS_S: Final = 0.5
+_SMALL_S: Final = 2.0
+_LARGE_S: Final = 1.5
+_SMALL_BYTES: Final = 1 << 10
+_LARGE_BYTES: Final = 1 << 20
+_SMALL_MAX: Final = 10_000
+_LARGE_MAX: Final = 32
+"""These counts bound what replicas and archives of the log receive."""
+_DROPS: Final = 5
+_RIGHTS: Final = b"""
+SELECT current_setting('transaction_read_only') = 'on', has_database_privilege(current_database(), 'CREATE'),
+    EXISTS (SELECT FROM pg_namespace WHERE nspname !~ '^pg_' AND has_schema_privilege(oid, 'CREATE'))
+"""
+_RECEIVERS: Final = b"""
+SELECT application_name,
+    EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = r.pid AND slot_type = 'logical')
+FROM pg_stat_replication r
+"""
+_LOCALLY: Final = "SET LOCAL synchronous_commit = local; SET LOCAL client_min_messages = error;"
+_RELEASE: Final = """
+SELECT pg_cancel_backend(pid) FROM pg_stat_activity
+WHERE usename = session_user AND wait_event = 'SyncRep' AND pid IN (
+    SELECT pid FROM pg_locks, pg_namespace n WHERE n.nspname = '{schema}' AND (
+        classid = 'pg_namespace'::regclass AND objid = n.oid
+        OR relation IN (SELECT oid FROM pg_class WHERE relnamespace = n.oid)
+    ) AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))
+"""
+"""Ends the wait of this check's own commit for a replica. The commit keeps its locks on the scratch schema
+for as long as it waits, even after its client has left."""
+_YES: Final = b"t"
+
+
+def measure(url: str, takeover_s: float) -> Database:
+    """Measures a database. Blocks for a few seconds. Raises Failure."""
+    try:
+        with closing(Connection(url, max(_PATIENCE_S, takeover_s))) as connection:
+            [rights] = connection.run(_RIGHTS)
+            is_read_only, may_create, has_schema = (one == _YES for one in rights)
+            if is_read_only:
+                raise Failure(f"database {connection.place} is read-only: name the primary server")
+            asked = ", ".join(f"current_setting('{name}')" for name in SETTINGS)
+            [values] = connection.run(f"SELECT {asked}".encode())
+            return Database(
+                settings=dict(zip(SETTINGS, map(bytes.decode, values), strict=True)),
+                receivers=_receivers(connection), has_schema=has_schema,
+                round_trips_ms=_times(lambda: connection.run(b"SELECT 1"), _ROUND_TRIPS_S, _SMALL_MAX),
+                commits=_commits(connection) if may_create else None,
+            )
+    except JournalError as error:
+        raise Failure(str(error)) from None
+
+
+def _receivers(connection: Connection) -> list[Receiver] | None:
+    try:
+        rows = connection.run(_RECEIVERS)
+    except Refused:
+        return None
+    return [Receiver(name.decode(), is_logical == _YES) for name, is_logical in rows]
+
+
+def _times(
+    call: Callable[[], object], seconds: float, most: int, signals: Sequence[int] = ()
+) -> list[float]:
+    """Milliseconds for each of up to ``most`` calls. A signal ends them early."""
+    found: list[float] = []
+    end = time.monotonic() + seconds
+    while not signals and len(found) < most and (not found or time.monotonic() < end):
+        began = time.monotonic()
+        call()
+        found.append(1000 * (time.monotonic() - began))
+    return found
+
+
+def _commits(connection: Connection) -> Commits:
+    schema = PREFIX + secrets.token_hex(8)
+    with _deferred_signals() as signals:
+        try:
+            connection.run(f"{_LOCALLY} CREATE SCHEMA {schema}".encode())
+            return _appends(PostgresJournal(connection, schema), signals)
+        except JournalError as error:
+            return Commits(failure=str(error))
+        finally:
+            _drop(connection, schema)
+
+
+def _appends(journal: PostgresJournal, signals: Sequence[int]) -> Commits:
+    last = Record(1, secrets.token_bytes(16), secrets.token_bytes(16), 1, 1)
+    finish(journal.create(last))
+    timeline = finish(journal.look()).timeline
+
+    def append(body: bytes) -> None:
+        nonlocal last
+        last = last._replace(seq=last.seq + 1, timeline=timeline, body=body)
+        finish(journal.append(last, last.writer, timeline))
+
+    small, large = map(secrets.token_bytes, (_SMALL_BYTES, _LARGE_BYTES))  # Nothing can compress these.
+    return Commits(
+        small_ms=_times(lambda: append(small), _SMALL_S, _SMALL_MAX, signals),
+        large_ms=_times(lambda: append(large), _LARGE_S, _LARGE_MAX, signals),
+    )
+
+
+def _drop(connection: Connection, schema: str) -> None:
+    """Raises Failure if the schema may be left."""
+    drop = f"DROP SCHEMA IF EXISTS {schema} CASCADE"
+    for attempt in range(1, _DROPS + 1):
+        try:
+            connection.run(_RELEASE.format(schema=schema).encode())
+            connection.run(f"{_LOCALLY} SET LOCAL lock_timeout = '1s'; {drop}".encode())
+            return
+        except JournalError as error:
+            if attempt == _DROPS:
+                raise Failure(f"{error}; the scratch schema may be left: delete it with {drop}") from None
+
+
+@contextmanager
+def _deferred_signals() -> Iterator[Sequence[int]]:
+    """Collects INT, TERM and HUP, and raises KeyboardInterrupt only at the end, so that none of them
+    interrupts the cleanup."""
+    signals: list[int] = []
+    before = {
+        number: signal.signal(number, lambda received, _: signals.append(received))
+        for number in not_ignored({signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
+    }
+    try:
+        yield signals
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+    if signals:
+        raise KeyboardInterrupt
