@@ -172,6 +172,8 @@ class LoaderArguments:
     """Seconds of the same load before the measurement."""
     pids: tuple[int, ...] = ()
     """The servers' processes, in the order of the nodes, for the load that kills one."""
+    health: tuple[str, ...] = ()
+    """The addresses of their health checks, if some are standbys, which do not listen for clients."""
 
     def command(self, module: str) -> list[str]:
         """The command line for ``python -m module``."""
@@ -186,6 +188,8 @@ class LoaderArguments:
             found += ["--rate", f"{shape.rate}"]
         if self.pids:
             found += ["--pids", ",".join(map(str, self.pids))]
+        if self.health:
+            found += ["--health", ",".join(self.health)]
         return found
 
     @classmethod
@@ -211,6 +215,7 @@ class LoaderArguments:
         parser.add_argument(
             "--pids", type=_numbers, default=(), help="processes of the nodes, separated by commas"
         )
+        parser.add_argument("--health", default="", help="their addresses for /readyz, separated by commas")
         given = parser.parse_args(arguments)
         callers = given.callers if given.callers is not None else WORKLOADS[given.workload].callers[-1]
         if not 1 <= callers <= CALLERS_MAX:
@@ -225,7 +230,7 @@ class LoaderArguments:
         )
         return cls(
             target=given.target, shape=shape, seconds=given.seconds, warm_up=max(given.warm_up, 0.0),
-            pids=given.pids,
+            pids=given.pids, health=tuple(filter(None, given.health.split(","))),
         )
 
 

@@ -7,6 +7,7 @@ from typing import Final
 from quorate.bench.peers.catalog import SUBJECTS as PEERS
 from quorate.bench.peers.etcd_on_quorate import QUORATE_ETCD
 from quorate.bench.peers.go_clients import GO_CLIENTS
+from quorate.bench.peers.postgres_subjects import ON_POSTGRES
 from quorate.bench.runs.quorate_subject import (
     QUORATE,
     QUORATE_ASYNCIO,
@@ -22,9 +23,9 @@ _OWN: Final[tuple[Subject, ...]] = (
     QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
     QUORATE_EMBEDDED,
 )
-SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS)}
+SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS, *ON_POSTGRES)}
 _SPECIAL: Final = tuple(
     subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)
-) + tuple(subject.name for subject in GO_CLIENTS)
+) + tuple(subject.name for subject in (*GO_CLIENTS, *ON_POSTGRES))
 USUAL: Final = tuple(name for name in SUBJECTS if name not in _SPECIAL)
 """Those that are measured unless others are named."""

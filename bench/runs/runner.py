@@ -20,7 +20,7 @@ from quorate.bench.runs.recording import BEGUN
 from quorate.bench.runs.results import Cost, Failed, Load, Measurement, Run, Shape, SubjectInfo, write
 from quorate.bench.runs.sampling import Meter, spent
 from quorate.bench.runs.scratch import a_directory, environment
-from quorate.bench.runs.subjects import Cluster, CountsSyncs, Subject
+from quorate.bench.runs.subjects import Cluster, CountsSyncs, HasDatabase, Subject
 
 OVERTIME_SECONDS: Final = 180.0
 """A load that takes so much longer than expected is ended."""
@@ -160,7 +160,8 @@ class Runner:
     def _measure(self, step: Step, cluster: Cluster) -> Measurement | Failed:
         self._follower.begins(describe(step), self._clock.left_s())
         # Some systems have one node whatever was asked for.
-        shape = msgspec.structs.replace(step.shape, nodes=len(cluster.pids) or 1)
+        nodes = 1 if isinstance(cluster, HasDatabase) else len(cluster.pids) or 1
+        shape = msgspec.structs.replace(step.shape, nodes=nodes)
         plan = self._plan
         try:
             command = step.subject.load(cluster, shape, plan.seconds, plan.warm_up)
@@ -268,7 +269,8 @@ def _check(servers: Sequence[int]) -> None:
 
 
 def _meter(cluster: Cluster) -> Meter:
-    return Meter(cluster.pids, cluster.syncs if isinstance(cluster, CountsSyncs) else None)
+    syncs = cluster.syncs if isinstance(cluster, CountsSyncs) else None
+    return Meter(cluster.pids, syncs, cluster.database_pid if isinstance(cluster, HasDatabase) else None)
 
 
 def _last_words(errors: IO[bytes]) -> str:

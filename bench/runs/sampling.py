@@ -13,7 +13,7 @@ from quorate.bench.runs.results import Cost
 
 _PROC: Final = Path("/proc")
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
-_STATE, _USER, _SYSTEM, _STARTED = 0, 11, 12, 19
+_STATE, _PARENT, _USER, _SYSTEM, _ENDED_USER, _ENDED_SYSTEM, _STARTED = 0, 1, 11, 12, 13, 14, 19
 """Fields of ``stat`` after the name of the program."""
 
 
@@ -36,6 +36,46 @@ def spent(pid: int) -> Spent:
     if fields[_STATE] in "ZX":
         raise ProcessLookupError(f"there is no process {pid}")
     return Spent((int(fields[_USER]) + int(fields[_SYSTEM])) / _TICKS, written)
+
+
+def spent_with_children(pid: int) -> Spent:
+    """What a process and its children spent so far, also children that have ended. Raises
+    ProcessLookupError."""
+    while True:
+        children = _children(pid)
+        own = spent(pid)
+        try:
+            fields = _stat(_PROC / str(pid))
+            living = [Spent(_exact_cpu_seconds(child), _written_bytes(child)) for child in children]
+        except OSError:
+            if _children(pid) == children:
+                raise
+            continue
+        if _children(pid) == children:  # Otherwise a child that has just ended may count twice.
+            break
+    ended = (int(fields[_ENDED_USER]) + int(fields[_ENDED_SYSTEM])) / _TICKS
+    written = [one.written_bytes for one in living if one.written_bytes is not None]
+    return Spent(
+        own.cpu_seconds + ended + sum(one.cpu_seconds for one in living),
+        None if own.written_bytes is None else own.written_bytes + sum(written),
+    )
+
+
+def _children(pid: int) -> set[int]:
+    found = set()
+    for entry in _PROC.iterdir():
+        try:
+            if entry.name.isdigit() and int(_stat(entry)[_PARENT]) == pid:
+                found.add(int(entry.name))
+        except OSError:
+            continue  # The process has ended, or belongs to another user.
+    return found
+
+
+def _exact_cpu_seconds(pid: int) -> float:
+    """Reads the clock of ``clock_getcpuclockid``. The ticks in ``stat`` are rounded down, which adds up over
+    many processes. Raises OSError."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 class ThreadTimes(NamedTuple):
@@ -112,18 +152,26 @@ def _written_bytes(pid: int) -> int | None:
 class Meter:
     """Measures what processes spend from now on."""
 
-    def __init__(self, pids: Sequence[int], syncs: Callable[[], int] | None = None) -> None:
-        """``syncs`` returns the servers' count, if they have one. Raises ProcessLookupError."""
+    def __init__(
+        self, pids: Sequence[int], syncs: Callable[[], int] | None = None, parent: int | None = None
+    ) -> None:
+        """``syncs`` returns the servers' count, if they have one. ``parent``: the one of ``pids`` whose
+        children count, too. Their memory is left out, since they share most of it. Raises
+        ProcessLookupError."""
+        self._parent: Final = parent
         self._count: Final = syncs
         self._syncs: Final = 0 if syncs is None else syncs()
-        self._first: Final = {pid: spent(pid) for pid in pids}
+        self._first: Final = {pid: self._spent(pid) for pid in pids}
+
+    def _spent(self, pid: int) -> Spent:
+        return spent_with_children(pid) if pid == self._parent else spent(pid)
 
     def read(self, pids: Sequence[int]) -> Cost | None:
         """What the processes spent; None if there are none, or if one was replaced. Raises
         ProcessLookupError."""
         if not pids or set(pids) != self._first.keys():
             return None
-        last = {pid: spent(pid) for pid in pids}
+        last = {pid: self._spent(pid) for pid in pids}
         written: int | None = 0
         for pid, now in last.items():
             before = self._first[pid].written_bytes
@@ -133,6 +181,6 @@ class Meter:
                 written += now.written_bytes - before
         return Cost(
             cpu_seconds=sum(now.cpu_seconds - self._first[pid].cpu_seconds for pid, now in last.items()),
-            resident_mb=[round(resident_mb(pid), 1) for pid in pids], written_bytes=written,
-            syncs=None if self._count is None else self._count() - self._syncs,
+            resident_mb=[round(resident_mb(pid), 1) for pid in pids if pid != self._parent],
+            written_bytes=written, syncs=None if self._count is None else self._count() - self._syncs,
         )

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Final
+from urllib.request import urlopen
 
 import anyio
 import trio
@@ -91,6 +92,8 @@ async def fan_out(arguments: LoaderArguments, begun: Begun, watchers: int = fano
     shape = arguments.shape
     async with connect(arguments.target) as client, trio.open_nursery() as nursery:
         request = await _watch_request(client)
+        if arguments.health:  # A standby takes no watchers.
+            addresses = tuple([address for address in addresses if await _serves(address)]) or addresses
         with anyio.fail_after(fanout.SETTLE_SECONDS):
             for number in board.watchers:
                 receive = partial(board.receive, number)
@@ -161,12 +164,16 @@ async def recover(arguments: LoaderArguments, begun: Begun) -> Load:
     addresses, pids = parse_url(arguments.target).addresses, arguments.pids
     if len(pids) != len(addresses):
         raise LoadFailed(f"recovery needs --pids, one for each of {len(addresses)} nodes, not {len(pids)}")
+    health = arguments.health
+    if health and len(health) != len(addresses):
+        raise LoadFailed(f"--health needs an address for each of {len(addresses)} nodes, not {len(health)}")
     value = b"x" * arguments.shape.value_bytes
     async with connect(arguments.target) as client:
         entries = client.map(RECOVERY, pinned=True)
         system = recovery.System(
             put=lambda number: entries.put(number, value), leader=partial(_leader, client, addresses),
-            serves=lambda number: _serves(addresses[number]), failures=(QuorateError,),
+            serves=lambda number: _is_ready(health[number]) if health else _serves(addresses[number]),
+            failures=(QuorateError,),
         )
         return await recovery.measure(
             system, pids, arguments.shape.keys, arguments.warm_up, arguments.seconds, begun
@@ -184,6 +191,16 @@ async def _leader(client: Client, addresses: Sequence[str]) -> int:
             if leader is not None and node["node"] == leader:
                 return addresses.index(node["client"])
         await trio.sleep(_LOOK_SECONDS)
+
+
+async def _is_ready(address: str) -> bool:
+    """Whether ``/readyz`` succeeds: a process on a database serves, or could take over."""
+    try:
+        answer = await trio.to_thread.run_sync(urlopen, f"http://{address}/readyz", None, _PROBE_SECONDS)
+    except OSError:
+        return False
+    answer.close()
+    return True
 
 
 async def _serves(address: str) -> bool:

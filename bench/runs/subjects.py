@@ -35,6 +35,15 @@ class CountsSyncs(Protocol):
         """Syncs of all servers' logs since they started. Raises RuntimeError if a server does not answer."""
 
 
+@runtime_checkable
+class HasDatabase(Protocol):
+    """A cluster whose only copy of the data is in PostgreSQL. It counts as one node."""
+
+    @property
+    def database_pid(self) -> int:
+        """The one of ``pids`` that starts PostgreSQL's other processes."""
+
+
 class Subject(Protocol):
     """A system with one load generator. A server with two load generators makes two subjects."""
 

@@ -81,6 +81,10 @@ TARGETS: Final = (
             ("write", 1, P50.name, 0.83), ("read", 1, P50.name, 0.83), ("fanout", 1, THROUGHPUT.name, 1),
         )
     ),
+    *(
+        Target(subject="quorate-postgres", peers=(peer,), workload="write", callers=64, value=value, nodes=1)
+        for peer, value in (("quorate-one", 0.8), ("postgres", 3))
+    ),
     Target(workload="fanout", callers=1, value=100_000),
     Target(workload="recovery", callers=1, figure="gap_s", value=0.4),
 )

@@ -63,6 +63,24 @@ def test_a_meter_counts_from_its_creation(burner: subprocess.Popen[str]) -> None
     assert again.syncs is None
 
 
+def test_children_count_once_while_they_run_and_after_their_end(burner: subprocess.Popen[str]) -> None:
+    me = os.getpid()
+    family, alone = Meter([me], parent=me), Meter([me])
+    say(burner)
+    assert burner.stdout is not None
+    assert burner.stdout.readline() == "burnt\n"
+    for _ in ("running", "ended"):
+        both, own = family.read([me]), alone.read([me])
+        assert both is not None
+        assert own is not None
+        assert 0.15 <= both.cpu_seconds - own.cpu_seconds <= 0.45
+        assert both.written_bytes is not None
+        assert 3_000_000 <= both.written_bytes <= 10_000_000
+        assert both.resident_mb == []
+        burner.kill()
+        burner.wait()
+
+
 def test_replaced_processes_have_no_cost(burner: subprocess.Popen[str]) -> None:
     assert Meter([os.getpid()]).read([burner.pid]) is None
 
