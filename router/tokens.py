@@ -28,9 +28,9 @@ HEAD: Final = "quorate"
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """A token as ``quorate token create`` makes it, whole or cut off."""
 _PASSWORD: Final = re.compile(
-    r"(postgres[\w+]{0,16}://[^\s:/@]{0,63}:)(?!PASSWORD@)\S{1,200}(?=@)|(\bpassword=)[^\s&]+", re.IGNORECASE
+    r"(postgres[\w+]{0,16}://?[^\s:/@]{0,63}:)(?!PASSWORD@)\S{1,200}(?=@)|(\bpassword=)[^\s&]+", re.I
 )
-"""The password in the URL of a database, or in a list of its parameters."""
+"""The password in the URL of a database, also one that was read as a path, or in a list of parameters."""
 
 
 def without_secrets(text: str) -> str:

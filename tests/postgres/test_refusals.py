@@ -38,6 +38,12 @@ def test_options_that_do_not_fit_a_database_are_refused(flags, reason, capsys):
     assert "s3cret" not in said
 
 
+@pytest.mark.parametrize("command", ["recover", "check data", "snapshot verify", "status --url"])
+def test_a_url_in_the_place_of_another_argument_does_not_show_its_password(command, capsys):
+    assert app.run([*command.split(), URL]) != 0
+    assert "s3cret" not in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("password", [
     "left@right", "left/right", "12/right", "left?right", "left%right", "left right", "l@e/f?t=right",
     "left:right@", "[left/right",

@@ -41,7 +41,7 @@ CONFINED: Final = {
     "psycopg": "shards/database/connection.py",
 }
 """Libraries that one file alone may import."""
-APART: Final = frozenset({"bench/peers/pipeline.py"})
+APART: Final = frozenset({"bench/peers/pipeline.py", "bench/peers/postgres_load.py"})
 """What is measured beside us and shares no code of ours: it may import the same libraries."""
 
 WORLD: Final = frozenset({
