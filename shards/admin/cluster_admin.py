@@ -18,6 +18,7 @@ from quorate.primitives.wire.codec import check_namespace
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.admin.outcome import Outcome, Refusal
 from quorate.shards.admin.outcome import check_types as _check
+from quorate.shards.admin.processes import REFUSALS, process_without_level
 from quorate.shards.admin.user_admin import AccessAdministration
 from quorate.shards.balancing.planner import place_new_group, replicas_wanted, spare_after_s
 from quorate.shards.balancing.preview import whole_plan
@@ -46,16 +47,19 @@ class ClusterAdministration:
     """Serves requests about the cluster. Each operation takes its arguments behind the group's number 0."""
 
     __slots__ = (
-        "_cluster", "_connected", "_is_balancing", "_levels", "_node", "_now_ms", "_observations",
-        "_quota_use", "access", "operations",
+        "_cluster", "_connected", "_database", "_is_balancing", "_levels", "_node", "_now_ms",
+        "_observations", "_quota_use", "access", "operations",
     )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, up: Mapping[NodeId, bytes],
         levels: Mapping[NodeId, Levels], observations: Callable[[int], Observations],
         is_balancing: Callable[[int], bool], quota_use: Mapping[str, Mapping[str, int]],
+        database: Callable[[], dict[str, Any] | None],
     ) -> None:
-        """``quota_use``: what the namespaces that have quotas use, by kind, as counted last."""
+        """``quota_use``: what the namespaces that have quotas use, by kind, as counted last. ``database``
+        describes the database that keeps the cluster's data, if one does."""
+        self._database: Final = database
         self._node: Final = node
         self._cluster: Final = cluster
         self._connected: Final = up
@@ -83,6 +87,8 @@ class ClusterAdministration:
             raise Refusal("the cluster has not formed yet")
         if operation in self.access.operations:
             return self.access.run(cluster, operation, arguments)
+        if operation in REFUSALS and self._database() is not None:
+            raise Refusal(REFUSALS[operation])
         if cluster.level < LEVEL_OF_CHANGES and operation not in ("cluster", "plan", "upgrade"):
             raise Refusal(
                 "the cluster has features of the former release only: run `quorate cluster upgrade`"
@@ -126,7 +132,9 @@ class ClusterAdministration:
             group for group, placed in cluster.placements.items()
             if any(one.role == ReplicaRole.LEAVING for one in placed)
         ]
+        database = self._database()
         return Outcome({
+            **({} if database is None else {"database": database}),
             "level": cluster.level, "paused": bool(cluster.settings.get(Setting.PAUSED)), "nodes": nodes,
             "nodes_left": max(0, cluster.next_node - 1 - len(nodes)),
             "groups": len(cluster.placements) - 1, "replicas": replicas_wanted(cluster),
@@ -158,6 +166,9 @@ class ClusterAdministration:
         if cluster.level >= level:
             return Outcome(value)
         obstacle = obstacle_to_level(cluster, self._node, self._levels, level)
+        database = self._database()
+        if not obstacle and database is not None:
+            obstacle = process_without_level(database, level)
         if obstacle:
             raise Refusal(obstacle)
         return Outcome(value, [level_record(level)])

@@ -67,7 +67,7 @@ class Serving:
             ),
             ClusterAdministration(
                 node, known, up, levels, jobs.balancer.observations,
-                jobs.balancer.is_busy, quota_use,
+                jobs.balancer.is_busy, quota_use, process.database,
             ),
             Observation(
                 known, groups, boot_id, self._clients, process, status.describe,

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from quorate.shards.database.journal import Look, Report
-from quorate.shards.database.roles import Roles
+from quorate.shards.database.journal import RECOVER, Report
+from quorate.shards.database.roles import ACTIVE, STANDBY, Roles
 from quorate.shards.telemetry.counts import Durations
+
+SILENT_MS: Final = 5000
+"""A process that has not reported for this time, nor for that of ``--takeover``, counts as gone."""
+LAG_MS: Final = 5000
+"""A standby that is further behind would delay a takeover."""
 
 
 class DatabaseProcess:
@@ -18,6 +23,10 @@ class DatabaseProcess:
         self._roles: Final = roles
         self._place: Final = place
         self._schema: Final = schema
+
+    @property
+    def name(self) -> str:
+        return self._roles.settings.name
 
     @property
     def role(self) -> str:
@@ -35,30 +44,63 @@ class DatabaseProcess:
         self._roles.doubt = text
 
     def describe(self) -> dict[str, Any]:
-        roles, look, cache = self._roles, self._roles.look, self._roles.follower.cache
+        """``docs/cli.md`` lists the fields."""
+        roles = self._roles
+        look, cache, role, problem = roles.look, roles.follower.cache, roles.role, roles.problem
         recent_us = sorted(roles.recent_commits_us.copy())
+        copy_bytes = cache.copy_bytes if cache is not None and roles.follower.is_whole else None
+        reports = [] if look is None else look.reports
+        processes = describe_processes(
+            # This process may have changed its role since its report.
+            [one._replace(role=role, silent_ms=0) if one.id == roles.id else one for one in reports],
+            max(SILENT_MS, roles.settings.takeover_ms),
+        )
         return {
-            "server": self._place(), "schema": self._schema, "name": roles.settings.name, "role": roles.role,
-            "problem": roles.problem or None, "lost_writes": roles.lost_writes or None,
+            "server": self._place(), "schema": self._schema, "name": self.name, "role": role,
+            "cluster": None if look is None else look.head.cluster.hex(),
+            "problem": problem or None, "needs_recover": RECOVER in problem,
+            "lost_writes": roles.lost_writes or None,
             "takeover_s": roles.settings.takeover_ms / 1000, "lossless": roles.settings.is_lossless,
             "takeovers": roles.takeovers, "errors": roles.errors,
             "record": None if look is None else look.head.seq,
+            "lag_s": next((one.lag_ms / 1000 for one in reports if one.id == roles.id), None),
             "journal_bytes": None if look is None else look.size,
-            "copy_bytes": None if cache is None else cache.copy_bytes,
+            "journal_bound_bytes": None if copy_bytes is None else journal_bound(copy_bytes),
+            "copy_bytes": copy_bytes,
             "commit_ms": recent_us[len(recent_us) // 2] / 1000 if recent_us else None,
             "commit_p99_ms": recent_us[len(recent_us) * 99 // 100] / 1000 if recent_us else None,
-            "processes": [] if look is None else _processes(look),
+            "standbys": sum(one["state"] == STANDBY for one in processes), "processes": processes,
         }
 
 
-def _processes(look: Look) -> list[dict[str, Any]]:
-    """The latest report of each process. One that was started again hides its former start."""
-    latest: dict[tuple[str, str], Report] = {}
-    for report in sorted(look.reports, key=lambda report: report.silent_ms):
-        latest.setdefault((report.name, report.address), report)
-    return [
-        {
-            "name": one.name, "address": one.address, "role": one.role, "release": one.release,
-            "level": one.level, "lag_s": one.lag_ms / 1000, "silent_s": one.silent_ms / 1000,
-        } for _, one in sorted(latest.items())
-    ]
+def journal_bound(store_bytes: int) -> int:
+    """The size below which the journal of such a store stays. It doubles while ``pg_dump`` runs."""
+    return 6 * store_bytes + (200 << 20)
+
+
+def describe_processes(reports: Sequence[Report], silent_ms: int = SILENT_MS) -> list[dict[str, Any]]:
+    """The latest report of each process, by name. One that was started again hides its former start.
+
+    A report outlives its process, so ``role`` is only what the process said last. ``state`` is that role, or
+    ``silent``, ``lagging`` or ``deposed`` if the role no longer describes the process.
+    """
+    found: list[dict[str, Any]] = []
+    for report in sorted(reports, key=lambda report: report.silent_ms):
+        state = report.role
+        if report.silent_ms > silent_ms:
+            state = "silent"
+        elif state == STANDBY and report.lag_ms > LAG_MS:
+            state = "lagging"
+        elif state == ACTIVE and any(one["state"] == ACTIVE for one in found):
+            state = "deposed"
+        # A pod keeps its name, and gets another address.
+        if not any(
+            one["name"] == report.name and (one["address"] == report.address or state == "silent")
+            for one in found
+        ):
+            found.append({
+                "name": report.name, "address": report.address, "role": report.role, "state": state,
+                "release": report.release, "level": report.level, "lag_s": report.lag_ms / 1000,
+                "silent_s": report.silent_ms / 1000,
+            })
+    return sorted(found, key=lambda one: (one["name"], one["address"]))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 from quorate.shards.engine.engine import Engine
 from quorate.shards.monitoring.measured import OnDatabase
@@ -47,6 +47,37 @@ def standby_checks(process: OnDatabase) -> list[Check]:
     """All conditions for a process without a running node to be ready: it could take over."""
     is_loading = process.role == "loading" and not process.problem
     return [Check("database", process.problem), Check("cache", "it is being loaded" if is_loading else "")]
+
+
+def standby_text(database: Mapping[str, Any]) -> str:
+    """What a process without a running node is, why it waits, and which process is active. ``database``: what
+    the process describes."""
+    role, problem = database["role"], database["problem"]
+    if problem:
+        why = f"It {'cannot serve' if role == 'active' else 'cannot take over'} at present: {problem}"
+    elif role == "active":
+        why = "It has become active, and is starting to serve: load this page again."
+    elif role == "standby":
+        why = "It is a standby: it follows the database, and takes over when the active process stops."
+    elif database["record"] is None:
+        why = "It is connecting to the database."
+    else:
+        why = "It is loading its cache from the database. Then it can take over."
+    lines = [
+        f"{database['name']} is a process of Quorate on the database {database['server']}, schema "
+        f"{database['schema']}.", why,
+    ]
+    active = next(
+        (f"{one['name']} ({one['address']})" for one in database["processes"] if one["state"] == "active"), ""
+    )
+    if role != "active" and database["record"] is not None:
+        if problem:
+            lines.append(f"At its last contact with the database, {active or 'no process'} was active.")
+        elif active:
+            lines.append(f"{active} is active. The dashboard is at the --admin address of that process.")
+        else:
+            lines.append("No process is active.")
+    return "\n".join([*lines, "", "This address also has /metrics, /livez and /readyz.", ""])
 
 
 def _groups_text(leaderless: Sequence[int]) -> str:

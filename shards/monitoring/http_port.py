@@ -29,9 +29,9 @@ from quorate.router.tls.x509 import Certificate
 from quorate.shards.monitoring.dashboard.console import Console
 from quorate.shards.monitoring.dashboard.pages import Pages
 from quorate.shards.monitoring.dashboard.permission import USER, Permission
-from quorate.shards.monitoring.health import checks, describe, is_ready, standby_checks
+from quorate.shards.monitoring.health import checks, describe, is_ready, standby_checks, standby_text
 from quorate.shards.monitoring.measured import MeasuredNode, OnDatabase
-from quorate.shards.monitoring.metrics import exposition
+from quorate.shards.monitoring.metrics import exposition, standby_exposition
 from quorate.shards.process.faults import Contained, keep_running
 from quorate.shards.process.logs import log
 
@@ -66,7 +66,8 @@ class HttpPort:
         names of this computer. Requests for other names are refused, so that no web page can
         have a browser ask here. Numeric addresses always work. ``credentials``: given to serve HTTPS, to
         clients with a certificate. ``only_health``: has no page but the two health checks. ``dashboard``:
-        given to serve that, too. ``standby``: given instead of ``node`` by a process that may take over."""
+        given to serve that, too. ``standby``: given instead of ``node`` by a process that may take over. It
+        has metrics, and says at ``/`` what it waits for."""
         self._standby: Final = standby
         self._node: Final = node
         self._credentials: Final = credentials
@@ -81,6 +82,8 @@ class HttpPort:
         routes = [Route("/livez", self._live), Route("/readyz", self._ready)]
         if not only_health and node is not None:
             routes.append(Route("/metrics", self._metrics))
+        elif not only_health and standby is not None:
+            routes += [Route("/metrics", self._standby_metrics), Route("/", self._standby_page)]
         self._console: Final = None if dashboard is None else dashboard[0]
         if dashboard is not None:
             routes += Pages(*dashboard).routes
@@ -162,6 +165,16 @@ class HttpPort:
             parts.append(part)
             await trio.lowlevel.checkpoint()  # The node's own work goes on in between.
         return Response(b"".join(parts), media_type=CONTENT_TYPE_LATEST)
+
+    async def _standby_metrics(self, request: Request) -> Response:
+        assert self._standby is not None
+        return Response(b"".join(standby_exposition(self._standby)), media_type=CONTENT_TYPE_LATEST)
+
+    async def _standby_page(self, request: Request) -> Response:
+        assert self._standby is not None
+        page = _plain(standby_text(self._standby.describe()))
+        page.headers["x-content-type-options"] = "nosniff"  # It quotes the database.
+        return page
 
     async def _live(self, request: Request) -> Response:
         """The event loop runs, or there would be no answer."""

@@ -98,6 +98,10 @@ class OnDatabase(Protocol):
     """A process of a cluster whose data is in a database."""
 
     @property
+    def name(self) -> str:
+        """Its own name. The node has the same name in all processes."""
+
+    @property
     def role(self) -> str:
         """``active``, ``standby``, or ``loading`` until its cache has caught up."""
 

@@ -20,7 +20,8 @@ from quorate.raftgroup.types import Role
 from quorate.shards.admin.status import ROLES
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.monitoring.build import release
-from quorate.shards.monitoring.measured import EtcdClients, GrpcCounts, MeasuredNode
+from quorate.shards.monitoring.database_metrics import DATABASE_FAMILIES, DatabaseFamily
+from quorate.shards.monitoring.measured import EtcdClients, GrpcCounts, MeasuredNode, OnDatabase
 from quorate.shards.system.quotas import quotas, reached
 from quorate.shards.system.state import Setting
 from quorate.shards.telemetry.counts import BOUNDS_US, CODES, CallCounts, Durations
@@ -116,7 +117,8 @@ def _one(value: float) -> list[Sample]:
 def _info(now: Measurement) -> list[Sample]:
     shard_map = now.engine.shard_map
     cluster = "" if shard_map is None else shard_map.cluster_id.hex()
-    return [((now.node.name, cluster, release()), 1)]
+    database = now.node.database
+    return [((now.node.name if database is None else database.name, cluster, release()), 1)]
 
 
 def _calls(now: Measurement) -> Iterator[Sample]:
@@ -234,12 +236,13 @@ def _backup_failing(now: Measurement) -> list[Sample]:
     return _one(int(now.node.cluster.saves_backups and known is not None and known["error"] is not None))
 
 
+_INFO: Final = Family(
+    "node_info", "gauge", ("node", "cluster", "version"),
+    "This node's name, its cluster's id, and the release that it runs. Always 1.",
+    _info,
+)
 FAMILIES: Final = (
-    Family(
-        "node_info", "gauge", ("node", "cluster", "version"),
-        "This node's name, its cluster's id, and the release that it runs. Always 1.",
-        _info,
-    ),
+    _INFO,
     Family(
         "ready", "gauge", (),
         "Whether the node serves clients: 1 if /readyz succeeds.",
@@ -572,18 +575,36 @@ def exposition(node: MeasuredNode) -> Iterator[bytes]:
     """Yields the metrics as text, a family at a time. Other work may be done in between."""
     now = Measurement(node)
     for family in FAMILIES:
-        yield _encode([_metric(family, now)])
+        yield _encode([_metric(family, family.read(now))])
+    if node.database is not None:
+        yield _of_database(node.database)
     yield _encode(ProcessCollector(registry=None).collect())
+
+
+def standby_exposition(process: OnDatabase) -> Iterator[bytes]:
+    """The same for a process on a database whose node does not run. It has no ``quorate_ready``, since it is
+    not meant to serve clients."""
+    info: list[Sample] = [((process.name, process.describe()["cluster"] or "", release()), 1)]
+    yield _encode([_metric(_INFO, info)])
+    yield _of_database(process)
+    yield _encode(ProcessCollector(registry=None).collect())
+
+
+def _of_database(process: OnDatabase) -> bytes:
+    facts = {**process.describe(), "commits": process.commits}
+    return _encode([_metric(family, family.read(facts)) for family in DATABASE_FAMILIES])
 
 
 def _encode(metrics: Iterable[Metric]) -> bytes:
     return generate_latest(cast(CollectorRegistry, _Registry(metrics)))
 
 
-def _metric(family: Family, now: Measurement) -> Metric:
+def _metric(
+    family: Family | DatabaseFamily, samples: Iterable[tuple[tuple[str, ...], float | Durations]]
+) -> Metric:
     name = PREFIX + family.name
     metric = Metric(name.removesuffix("_total"), family.help, family.type)
-    for values, value in family.read(now):
+    for values, value in samples:
         labels = dict(zip(family.labels, values, strict=True))
         if isinstance(value, Durations):
             _add_histogram(metric, name, labels, value)

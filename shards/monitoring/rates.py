@@ -14,6 +14,8 @@ def frame(
     nodes: Sequence[Mapping[str, Any]], statuses: Statuses, before: Statuses | None, elapsed_s: float
 ) -> dict[str, Any]:
     """The contents of a page: one survey, with rates since the survey ``before``, ``elapsed_s`` ago."""
+    database = database_of(statuses)
+    nodes = as_processes(nodes, database)
     groups = _groups(nodes, statuses, before, elapsed_s)
     led: dict[str, list[Mapping[str, Any]]] = {}
     for group in groups:
@@ -38,7 +40,24 @@ def frame(
         "entries_s": _sum(group["entries_s"] for group in groups),
         "nodes": rows,
         "groups": groups,
+        **({} if database is None else {"database": database}),
     }
+
+
+def database_of(statuses: Statuses) -> Mapping[str, Any] | None:
+    """What the active process says about the database; None for a Raft cluster, or if none answered."""
+    for status in statuses.values():
+        database: Mapping[str, Any] | None = status.get("database")
+        if database is not None:
+            return database
+    return None
+
+
+def as_processes(
+    nodes: Sequence[Mapping[str, Any]], database: Mapping[str, Any] | None
+) -> Sequence[Mapping[str, Any]]:
+    """The nodes as operators know them. The only node of a database gets the name of the active process."""
+    return nodes if database is None else [{**node, "name": database["name"]} for node in nodes]
 
 
 def _calls(

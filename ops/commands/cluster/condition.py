@@ -9,6 +9,7 @@ from typing import Any, Final
 import trio
 
 from quorate.ops.cli.output import Column, Row
+from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_seconds
 from quorate.router.client.client import Client
 from quorate.shards.monitoring.dashboard.health import longest_part
@@ -54,6 +55,7 @@ _PARTS: Final = {
     "queue_ms": "queue", "sync_ms": "the leader's disk", "replication_ms": "network, other disks",
     "apply_ms": "the operation", "wait_ms": "waiting for the state", "read_ms": "the operation",
 }
+_PARTS_ON_DATABASE: Final = {**_PARTS, "sync_ms": "the database", "replication_ms": "the database"}
 
 
 _NO_JOURNAL: Final = {"seconds": (), "events": (), "slow": ()}
@@ -96,6 +98,7 @@ class Condition:
         clients: Mapping[str, Any] = {}
         with trio.move_on_after(limit_s):
             clients = await clients_of(self._client, self._ids, sessions)
+        parts = _PARTS_ON_DATABASE if "database" in status else _PARTS
         return {
             "health": [
                 {name: reason[name] for name in ("weight", "text", "more")} for reason in sections["health"]
@@ -106,7 +109,10 @@ class Condition:
                 "incomplete": list(self._overview.incomplete),
             },
             "waiting": [row for one in sections["contended"] for row in _by_key(one, clients)],
-            "slow": [_slow(call) for call in list(sections["slow"].values())[-SLOW_MAX:]],
+            "slow": [
+                {**call, "where": parts[longest_part(call)]}
+                for call in list(sections["slow"].values())[-SLOW_MAX:]
+            ],
         }
 
 
@@ -121,10 +127,6 @@ def _by_key(one: Mapping[str, Any], clients: Mapping[str, Any]) -> Iterator[dict
     for key, lines in keys.items():
         if lines["waiting"]:
             yield {"type": one["type"], "namespace": namespace, "name": name, "key": key or None, **lines}
-
-
-def _slow(call: Mapping[str, Any]) -> dict[str, Any]:
-    return {**call, "where": _PARTS[longest_part(call)]}
 
 
 def who(claim: Row) -> str:
@@ -146,13 +148,16 @@ def title(status: Mapping[str, Any]) -> str:
     """The same in a sentence, for a status."""
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = sum(node["connected"] for node in nodes), groups - len(status["led"]["leaderless"])
-    verdict = _TITLES[_worst(status)]
-    return f"{verdict}: {up} of {len(nodes)} nodes up, {led} of {groups} groups with a leader."
+    members = f"{up} of {len(nodes)} nodes up"
+    if "database" in status:
+        name, count = status["database"]["name"], status["database"]["standbys"]
+        members = f"{printable(name)} is active, {count or 'no'} standby{'s' if count > 1 else ''} ready"
+    return f"{_TITLES[_worst(status)]}: {members}, {led} of {groups} groups with a leader."
 
 
 def reasons(status: Mapping[str, Any]) -> list[str]:
     """A line for each reason, the worst first."""
-    return [f"- {reason['text']} {reason['more']}".rstrip() for reason in status["health"]]
+    return [printable(f"- {reason['text']} {reason['more']}".rstrip()) for reason in status["health"]]
 
 
 def waiting_line(row: Row) -> str:

@@ -17,6 +17,7 @@ from quorate.ops.commands.cluster.slot import node_name, replicas_of
 from quorate.primitives.wire.ids import GroupId
 from quorate.router.client.client import Client
 from quorate.router.shardmap import ShardMap
+from quorate.shards.admin.processes import REFUSALS
 from quorate.shards.monitoring.leader_moves import move_leadership
 
 app: Final = App("group", help="Raft groups: inspect, add, remove, split, merge.")
@@ -107,6 +108,8 @@ async def move_leader(group: Whole, node: NodeName, /, *, common: Common = DEFAU
     async with changing(common) as client:
         shard_map = await client.shard_map()
         _check_group(shard_map, group)
+        if len(shard_map.nodes) == 1 and "database" in await client.status():
+            raise Failure(REFUSALS["group-transfer"])
         wanted = _node(shard_map, group, node)
         moved = await move_leadership(client, partial(administer, client), group, wanted)
         preferred = shard_map.groups[GroupId(group)].replicas[0][1]

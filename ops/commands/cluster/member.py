@@ -19,11 +19,13 @@ from quorate.ops.cli.output import Answer, Column, Row, write_result, write_rows
 from quorate.ops.cli.program import App
 from quorate.ops.cli.values import show_seconds
 from quorate.ops.commands.cluster.changes import changing_slowly, wait_until
+from quorate.ops.commands.cluster.processes import PROCESSES, process_rows
 from quorate.ops.nodes.config import Address, check_node_name
 from quorate.ops.nodes.hosts import host_of
 from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.tls.certificates import Tls
+from quorate.shards.admin.processes import REFUSALS
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 
@@ -48,11 +50,14 @@ _MEMBERS: Final = (
 async def ls(*, common: Common = DEFAULTS) -> int:
     """List the nodes with their state, their replicas and the groups that they should lead.
 
-    A node is active, spare, leaving or lost.
+    A node is active, spare, leaving or lost. On a database, list the processes with their roles.
     """
     async with reading(common) as client:
         cluster = await administer(client, "cluster")
-    write_rows(common.write, _MEMBERS, cluster["nodes"])
+    if "database" in cluster:
+        write_rows(common.write, PROCESSES, process_rows(cluster["database"]))
+    else:
+        write_rows(common.write, _MEMBERS, cluster["nodes"])
     return DONE
 
 
@@ -70,7 +75,7 @@ async def add(name: str | None = None, /, *, host: str | None = None, common: Co
     if name is not None:
         check_node_name(name)
     async with reading(common) as client:
-        cluster = await administer(client, "cluster")
+        cluster = await _raft_cluster(client, "member-add")
         # A node that was restored from a backup tells its addresses a moment after its first start.
         while not all(node["client"] for node in cluster["nodes"]):
             await trio.sleep(_LOOK_S)
@@ -182,14 +187,14 @@ async def remove(
     """
     if cancel or background:
         async with changing(common) as client:
-            cluster = await administer(client, "cluster")
+            cluster = await _raft_cluster(client, "member-remove")
             found = _find(cluster, node)
             answer = await administer(client, "member-remove", found["node"], cancel)
         if not cancel:
             _warn(cluster, found["node"])
         return await write_result(common.write, Answer(answer))
     async with changing_slowly(common) as (client, change):
-        cluster = await administer(client, "cluster")
+        cluster = await _raft_cluster(client, "member-remove")
         found = _find(cluster, node)
         answer = await administer(client, "member-remove", found["node"], False)
         name = found["name"]
@@ -218,7 +223,7 @@ async def replace(
         Do not wait for the end.
     """
     async with changing_slowly(common) as (client, change):
-        cluster = await administer(client, "cluster")
+        cluster = await _raft_cluster(client, "member-replace")
         found = _find(cluster, old)
         successor = None if new is None else _find(cluster, new)
         to = 0 if successor is None else successor["node"]
@@ -256,12 +261,20 @@ async def spare_after(duration: Seconds | None = None, /, *, common: Common = DE
     """
     if duration is None:
         async with reading(common) as client:
-            cluster = await administer(client, "cluster")
+            cluster = await _raft_cluster(client, "spare-after")
     else:
         async with changing(common) as client:
             cluster = await administer(client, "spare-after", duration)
     seconds = cluster["spare_after_s"]
     return await write_result(common.write, Answer({"spare_after_s": seconds}, show_seconds(seconds)))
+
+
+async def _raft_cluster(client: Any, operation: str) -> Mapping[str, Any]:
+    """Describes the cluster. Raises Failure if a database keeps its data, so ``operation`` does not apply."""
+    cluster: Mapping[str, Any] = await administer(client, "cluster")
+    if "database" in cluster:
+        raise Failure(REFUSALS[operation])
+    return cluster
 
 
 def _warn(cluster: Mapping[str, Any], leaving: int, arriving: int = 0) -> None:

@@ -14,9 +14,12 @@ from quorate.ops.cli.arguments import Flag
 from quorate.ops.cli.common import DEFAULTS, Common, after_elections, within_limit
 from quorate.ops.cli.exits import DONE, FAILED, UNAVAILABLE, Failure
 from quorate.ops.cli.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
+from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_bytes, show_seconds
 from quorate.ops.commands.cluster.condition import SLOW, WAITING, Condition, reasons, title
+from quorate.ops.commands.cluster.processes import DATABASE, PROCESSES, process_rows
 from quorate.ops.commands.cluster.survey import ask_directly
+from quorate.shards.monitoring.rates import as_processes
 
 
 def _moment(seconds: float | None) -> str:
@@ -72,7 +75,8 @@ async def status(
     hashes
         Also check that all replicas of each group hold the same state.
     replicas
-        Also check that all replicas of each group are up, and have caught up.
+        Also check that all replicas of each group are up, and have caught up. On a database: that a standby
+        could take over at once.
     """
     if hashes and common.timeout is None:
         common = replace(common, timeout=HASHES_TIMEOUT_S)
@@ -144,6 +148,8 @@ def check_leaders(status: Mapping[str, Any]) -> None:
 
 def check_replicas(status: Mapping[str, Any]) -> None:
     """Raises Failure if a replica is missing, down or behind, or if that is unknown."""
+    if "database" in status and not status["database"]["standbys"]:
+        raise Failure("no standby could take over at once: start one, or let it catch up", UNAVAILABLE)
     if "led" not in status:
         raise Failure("could not determine whether all replicas are up; try again", UNAVAILABLE)
     if incomplete := status["led"]["incomplete"]:
@@ -209,13 +215,20 @@ def _parts(status: Mapping[str, Any], compared: Sequence[Row]) -> list[_Part]:
         parts.append(("usage", _USAGE, [status["usage"]]))
     if status.get("counts") is not None:
         parts.append(("counts", _COUNTS, [status["counts"]]))
+    parts += _of_database(status)
     return [*parts, *_of_cluster(status, compared), ("problem", _REASONS, status.get("health", ()))]
+
+
+def _of_database(status: Mapping[str, Any]) -> Iterator[_Part]:
+    if "database" in status:
+        yield "process", PROCESSES, process_rows(status["database"])
+        yield "database", DATABASE, [status["database"]]
 
 
 def _of_cluster(status: Mapping[str, Any], compared: Sequence[Row]) -> Iterator[_Part]:
     """The parts that every format prints alike."""
     if status.get("spare_after_s") is not None:
-        yield "cluster", _CLUSTER, [status]
+        yield "cluster", ("level",) if "database" in status else _CLUSTER, [status]
     if status.get("backup") is not None:
         yield "backup", _BACKUP, [status["backup"]]
     if status.get("alarms"):
@@ -227,9 +240,10 @@ def _of_cluster(status: Mapping[str, Any], compared: Sequence[Row]) -> Iterator[
 def _write_tables(status: Mapping[str, Any], compared: Sequence[Row]) -> None:
     if "health" in status:
         write_line("\n".join([title(status), *reasons(status), ""]))
-    names = {node["node"]: node["name"] for node in status["nodes"]}
+    names = {node["node"]: node["name"] for node in as_processes(status["nodes"], status.get("database"))}
     groups = [{**group, "leader": names.get(group["leader"], group["leader"])} for group in status["groups"]]
-    parts: list[tuple[Columns, Sequence[Row]]] = [(_NODES, status["nodes"]), (_GROUPS, groups)]
+    members = [(columns, rows) for _, columns, rows in _of_database(status)] or [(_NODES, status["nodes"])]
+    parts: list[tuple[Columns, Sequence[Row]]] = [*members, (_GROUPS, groups)]
     if status.get("usage") is not None:
         process = {"node": names.get(status["node"]), **status["usage"], **(status.get("counts") or {})}
         parts.append((_PROCESS, [process]))
@@ -242,5 +256,5 @@ def _write_tables(status: Mapping[str, Any], compared: Sequence[Row]) -> None:
         if at:
             write_line("")
         if columns is _GROUPS:
-            write_line(f"groups, as {names.get(status['node'], 'this node')} sees them:")
+            write_line(f"groups, as {printable(names.get(status['node'], 'this node'))} sees them:")
         write_rows("table", columns, rows)

@@ -65,7 +65,10 @@ async def _frames(
         more: dict[str, Any] = {}
         with trio.move_on_after(_PATIENCE_S):
             more = await condition.ask(survey.status, _PATIENCE_S) or {}
-        yield {**frame(nodes, answers, before, now - before_at), **more}
+        page = frame(nodes, answers, before, now - before_at)
+        if "database" in survey.status:
+            page.setdefault("database", None)  # No process answers.
+        yield {**page, **more}
         before, before_at = answers, now
         await trio.sleep_until(now + interval_s)
 

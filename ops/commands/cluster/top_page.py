@@ -11,6 +11,7 @@ from quorate.ops.cli.output import Column, Row, make_table, simple_rows
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_bytes, show_rate
 from quorate.ops.commands.cluster.condition import reasons, slow_line, waiting_line, word
+from quorate.ops.commands.cluster.processes import DATABASE, PROCESSES, process_rows
 
 if TYPE_CHECKING:
     from rich.console import Console, RenderableType
@@ -47,7 +48,8 @@ GROUPS: Final = (
     Column("behind"), Column("term"), Column("sessions"), Column("slots"), Column("replicas"),
 )
 _DISPENSABLE: Final = (
-    "client", "groups", "replicas", "term", "slots", "commit", "sessions", "resident_bytes"
+    "client", "groups", "replicas", "term", "slots", "commit", "sessions", "resident_bytes", "level",
+    "copy_bytes", "schema", "release",
 )
 """Columns that a narrow terminal does without, the first ones first."""
 
@@ -58,8 +60,13 @@ def heading(shown: Row) -> str:
     up = sum(node["up"] for node in nodes)
     led = sum(group["leader"] is not None for group in groups)
     health = f"{word(shown)}   " if "health" in shown else ""
+    members = f"nodes {up} of {len(nodes)} up"
+    if database := shown.get("database"):
+        members = f"active {database['name']}   standbys {database['standbys']}"
+    elif "database" in shown:
+        members = "no process answers"
     return (
-        f"{health}nodes {up} of {len(nodes)} up   groups {led} of {len(groups)} led   "
+        f"{health}{members}   groups {led} of {len(groups)} led   "
         f"entries/s {show_rate(shown['entries_s'])}   cluster {(shown['cluster'] or '-')[:8]}"
     )
 
@@ -83,11 +90,19 @@ def fitted(console: Console, shown: Row) -> RenderableType:
 
 def simple(shown: Row) -> str:
     """Nodes and groups for shells."""
-    parts = (("node", NODES, shown["nodes"]), ("group", GROUPS, shown["groups"]))
+    parts = (("node", NODES, shown["nodes"]), ("group", GROUPS, shown["groups"]), *_of_database(shown))
     return "\n".join(
         simple_rows(("kind", *columns), [{"kind": kind, **row} for row in rows])
         for kind, columns, rows in parts if rows
     )
+
+
+def _of_database(shown: Row) -> list[tuple[str, Sequence[Column], Sequence[Row]]]:
+    """The tables that only a cluster on a database has, each with the kind of its rows."""
+    database = shown.get("database")
+    if database is None:
+        return []
+    return [("process", PROCESSES, process_rows(database)), ("database", DATABASE, [database])]
 
 
 def _parts(console: Console, shown: Row, height: int | None) -> list[RenderableType]:
@@ -101,16 +116,17 @@ def _parts(console: Console, shown: Row, height: int | None) -> list[RenderableT
     others = _some([waiting_line(row) for row in shown.get("waiting", ())], WAITING_MAX, "things waited for")
     others += [slow_line(row) for row in shown.get("slow", ()) if now_s - row["at"] < SLOW_S][-SLOW_MAX:]
     groups = shown["groups"]
+    tables = [*((columns, rows) for _, columns, rows in _of_database(shown)), (NODES, shown["nodes"])]
     if height is not None:
         problems = _some(problems, REASONS_MAX, "problems")
-        room = height - 1 - len(problems) - 2 * _TABLE_LINES - len(shown["nodes"])
+        room = height - 1 - len(problems) - _TABLE_LINES - sum(_TABLE_LINES + len(rows) for _, rows in tables)
         others = others[: max(0, room - 1 - min(GROUPS_MIN, len(groups)))]
         room -= len(others) + bool(others)
         if len(groups) > room:
             groups = sorted(groups, key=lambda group: -(group["entries_s"] or 0))[: max(1, room)]
-    parts: list[RenderableType] = [
-        line(heading(shown)), *map(line, problems), "", _fitting(console, NODES, shown["nodes"]), "",
-    ]
+    parts: list[RenderableType] = [line(heading(shown)), *map(line, problems), ""]
+    for columns, rows in tables:
+        parts += [_fitting(console, columns, rows), ""]
     if others:
         parts += [*map(line, others), ""]
     return [*parts, _fitting(console, GROUPS, groups)]

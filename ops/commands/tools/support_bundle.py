@@ -31,6 +31,8 @@ problems.json            nodes that did not answer, and why
 version.json             the release that made this archive, and what it runs on
 
 It has addresses and names of nodes, but no names of primitives, keys, values, sessions or certificates.
+On PostgreSQL, the only node is "database": the active process. Its status lists the standbys, and names the
+database's server and schema, but no password.
 Add the logs of the nodes from the time of the problem. Look through them first.
 """
 
@@ -85,6 +87,8 @@ async def _ask(
             return
         for alarm in status.get("alarms", ()):
             alarm.pop("machine", None)  # Its name is the user's.
+        if status.get("database", {}).get("lost_writes"):  # The text has a client's name.
+            status["database"] = {**status["database"], "lost_writes": "a client has seen more; see the log"}
         metrics = report.pop("metrics", None)
         contents[f"nodes/{name}/status.json"] = _json(status)
         contents[f"nodes/{name}/report.json"] = _json(report)

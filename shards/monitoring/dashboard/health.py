@@ -9,6 +9,7 @@ from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
 from quorate.shards.monitoring.dashboard.blocking import LASTING_S
+from quorate.shards.monitoring.dashboard.releases import older_nodes, process_levels
 
 GROUPS_NAMED_MAX: Final = 6
 CAUSES_MAX: Final = 3
@@ -33,6 +34,10 @@ _SLOW_PARTS: Final = {
 }
 """What operators read about slow calls, by their :func:`longest_part`: what is slow, and how to find out
 why."""
+_SLOW_COMMITS: Final = (
+    "The commits of {} to the database are slow", "`quorate check perf --database URL` measures the database."
+)
+_SLOW_PARTS_ON_DATABASE: Final = {**_SLOW_PARTS, "sync_ms": _SLOW_COMMITS, "replication_ms": _SLOW_COMMITS}
 
 
 class Reason(NamedTuple):
@@ -58,13 +63,16 @@ def reasons(
     own: str, nodes: Sequence[Mapping[str, Any]], groups: Sequence[Mapping[str, Any]],
     leaderless: Sequence[int], cluster: Mapping[str, Any] | None, circles: int,
     settings: Mapping[str, Any] = MappingProxyType({}), slow: Iterable[Mapping[str, Any]] = (),
+    database: Mapping[str, Any] | None = None,
 ) -> list[Reason]:
     """All reasons, the worst first. ``own``: the node that shows the page. ``leaderless``: the groups without
     a leader. ``cluster``: what the leader of group 0 says, or None if it does not answer.
     ``settings``: the last ``backup``, the namespaces that are ``full``, and the ``unused_level`` that all
-    nodes know. ``slow``: the slow calls of the last minute."""
+    nodes know. ``slow``: the slow calls of the last minute. ``database``: that of the status, if one keeps
+    the cluster's data."""
     away = [node["name"] for node in nodes if not node["up"] and node["state"] != "lost"]
-    found = [*_about_nodes(own, nodes, away), *_about_groups(groups, leaderless)]
+    found = [] if database is None else [*_about_database(database), *_about_processes(database)]
+    found += [*_about_nodes(own, nodes, away, database is not None), *_about_groups(groups, leaderless)]
     if circles:
         subject = "Sessions are waiting" if circles == 1 else f"{circles} sets of sessions are waiting"
         found.append(Reason(
@@ -72,15 +80,70 @@ def reasons(
             "This is a deadlock if a task in each of them holds one lock and waits for the next.", "waiting",
         ))
     if cluster is not None:
-        found += _about_changes(cluster)
-        found += _about_lost(cluster, leaderless)
-    found += _about_settings(settings)
-    found += _about_slow(slow)
+        found += _about_changes(cluster, database is not None)
+        if database is None:
+            found += _about_lost(cluster, leaderless)
+    found += _about_settings(settings, "nodes" if database is None else "processes")
+    found += _about_slow(slow, _SLOW_PARTS if database is None else _SLOW_PARTS_ON_DATABASE)
     order = ("bad", "warning", "info")
     return sorted(found, key=lambda reason: order.index(reason.weight))
 
 
-def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[str]) -> list[Reason]:
+def _about_database(database: Mapping[str, Any]) -> list[Reason]:
+    found = []
+    if database["lost_writes"]:
+        found.append(Reason("bad", "The database has lost writes.", _sentence(database["lost_writes"])))
+    if database["problem"]:
+        found.append(Reason(
+            "bad", f"{database['name']} cannot use the database, so calls wait.",
+            _sentence(database["problem"]),
+        ))
+    size, bound = database["journal_bytes"], database["journal_bound_bytes"]
+    if size is not None and bound is not None and size > 2 * bound:  # It may double during a dump.
+        found.append(Reason(
+            "warning", f"The journal takes {size >> 20:,} MiB, over twice its bound of {bound >> 20:,} MiB.",
+            "A long transaction may be locking its tables. See docs/runbook.md#quoratejournaltoolarge.",
+            "nodes",
+        ))
+    return found
+
+
+def _about_processes(database: Mapping[str, Any]) -> list[Reason]:
+    found, processes = [], database["processes"]
+    if not database["standbys"]:
+        is_coming = any(one["state"] in ("loading", "lagging") for one in processes)
+        until = "one has caught up" if is_coming else "a process starts. Start another on the same database"
+        found.append(Reason(
+            "warning", "No standby could take over at once.",
+            f"If {database['name']} stops, all calls wait until {until}.", "nodes",
+        ))
+    for one in processes:
+        if one["state"] == "silent":
+            found.append(Reason(
+                "warning", f"{one['name']} has not reported for {one['silent_s']:.0f} s.",
+                "It has stopped, or cannot reach the database: see its log. It stays listed for a minute.",
+                "nodes",
+            ))
+        elif one["state"] == "lagging":
+            found.append(Reason(
+                "warning", f"{one['name']} is {one['lag_s']:.0f} s behind the journal.",
+                "It must catch up before it can take over. Check its CPU, its disk and its network.", "nodes",
+            ))
+        elif one["state"] == "loading":
+            found.append(Reason("info", f"{one['name']} is still loading its cache.", "", "nodes"))
+    older = [processes[at]["name"] for at in sorted(older_nodes(process_levels(database)))]
+    if older:
+        found.append(Reason(
+            "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
+            "Upgrade the standbys first, then the active process. Then run `quorate cluster upgrade`.",
+            "nodes",
+        ))
+    return found
+
+
+def _about_nodes(
+    own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[str], is_on_database: bool
+) -> list[Reason]:
     found = []
     voters = [node for node in nodes if node["state"] in ("active", "leaving")]
     absent = [node for node in voters if not node["up"]]
@@ -89,7 +152,9 @@ def _about_nodes(own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[st
             "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
             "It may be cut off from a healthy majority: check another node too.", "nodes",
         ))
-    if away:
+    if away and is_on_database:
+        found.append(Reason("warning", f"{_join(away)} is not responding.", "It may be overloaded.", "nodes"))
+    elif away:
         is_one = len(away) == 1
         known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
         causes = [known[name] for name in away if name in known][:CAUSES_MAX]
@@ -169,12 +234,11 @@ def _about_groups(groups: Sequence[Mapping[str, Any]], leaderless: Sequence[int]
     return found
 
 
-def _about_changes(cluster: Mapping[str, Any]) -> list[Reason]:
+def _about_changes(cluster: Mapping[str, Any], is_on_database: bool) -> list[Reason]:
     found = []
     if cluster["paused"]:
-        found.append(Reason(
-            "warning", "The balancer is paused.", "Lost replicas are not replaced until `quorate resume`.",
-        ))
+        effect = "Slots are not evened out" if is_on_database else "Lost replicas are not replaced"
+        found.append(Reason("warning", "The balancer is paused.", f"{effect} until `quorate resume`."))
     if cluster["moves"]:
         count = sum(move["slots"] for move in cluster["moves"])
         found.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
@@ -215,12 +279,12 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
     ]
 
 
-def _about_settings(settings: Mapping[str, Any]) -> list[Reason]:
+def _about_settings(settings: Mapping[str, Any], members: str) -> list[Reason]:
     found = []
     if settings.get("unused_level") is not None:
         found.append(Reason(
-            "info", "All nodes run the new release, but the cluster does not use its features yet.",
-            "`quorate cluster upgrade` switches them on. After that, nodes cannot be downgraded.",
+            "info", f"All {members} run the new release, but the cluster does not use its features yet.",
+            f"`quorate cluster upgrade` switches them on. After that, {members} cannot be downgraded.",
         ))
     backup = settings.get("backup")
     if backup and backup["error"] is not None:
@@ -240,12 +304,12 @@ def _about_settings(settings: Mapping[str, Any]) -> list[Reason]:
     return found
 
 
-def _about_slow(slow: Iterable[Mapping[str, Any]]) -> list[Reason]:
+def _about_slow(slow: Iterable[Mapping[str, Any]], parts: Mapping[str, tuple[str, str]]) -> list[Reason]:
     """Nodes that answer, but slowly. An operation that takes long by itself says nothing about its node."""
     found: dict[str, Counter[tuple[str, str]]] = {}
     seconds: dict[str, set[int]] = {}
     for call in slow:
-        cause = _SLOW_PARTS.get(longest_part(call))
+        cause = parts.get(longest_part(call))
         if cause is not None and call["total_ms"] >= SLOW_MS_MIN:
             found.setdefault(call["node"], Counter())[cause] += call["calls"]
             seconds.setdefault(call["node"], set()).add(int(call["at"]))
@@ -265,6 +329,10 @@ def _groups(numbers: Sequence[int]) -> str:
         return f"Group {numbers[0]}"
     named = ", ".join(map(str, numbers[:GROUPS_NAMED_MAX]))
     return f"{len(numbers)} groups ({named}{' …' if len(numbers) > GROUPS_NAMED_MAX else ''})"
+
+
+def _sentence(text: str) -> str:
+    return f"{text[0].upper()}{text[1:].removesuffix('.')}."
 
 
 def _join(names: Sequence[str]) -> str:

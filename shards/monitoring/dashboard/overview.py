@@ -9,8 +9,13 @@ from quorate.shards.monitoring.dashboard.blocking import Lasting, circles
 from quorate.shards.monitoring.dashboard.events import Feed
 from quorate.shards.monitoring.dashboard.health import SLOW_S, reasons
 from quorate.shards.monitoring.dashboard.load import Load
-from quorate.shards.monitoring.dashboard.releases import known_levels, older_nodes, unused_level
-from quorate.shards.monitoring.rates import frame
+from quorate.shards.monitoring.dashboard.releases import (
+    known_levels,
+    older_nodes,
+    process_levels,
+    unused_level,
+)
+from quorate.shards.monitoring.rates import as_processes, database_of, frame
 
 SLOW_MAX: Final = 200
 PATIENCE_S: Final = 5.0
@@ -30,7 +35,9 @@ class Overview:
 
     def __init__(self, own: str) -> None:
         """``own``: the name of the node that serves the dashboard."""
-        self._own: Final = own
+        self._own = own
+        self._database: Mapping[str, Any] | None = None
+        """What the active process said last about the database; None for a Raft cluster."""
         self._answers: Final[dict[int, tuple[float, Mapping[str, Any]]]] = {}
         """The last answer of each node, and when it came."""
         self._members: Mapping[int, Mapping[str, Any]] = {}
@@ -64,6 +71,9 @@ class Overview:
             if node in connected and now_s - at_s < PATIENCE_S
         }
         statuses = {node: answer["status"] for node, answer in answers.items()}
+        database = self._database = database_of(statuses) or self._database
+        if database is not None:
+            nodes, self._own = as_processes(nodes, database), database["name"]
         elapsed_s = now_s - self._before_s
         page = frame(nodes, statuses, self._before if elapsed_s < PAUSE_S else None, elapsed_s)
         self._before, self._before_s = statuses, now_s
@@ -81,6 +91,8 @@ class Overview:
                 answers.get(row["node"]), self._members.get(row["node"]), is_older=row["node"] in older,
             ) for row in page["nodes"]
         ]
+        if database is not None:
+            levels = process_levels(database)
         waiting = dict(pair for answer in answers.values() for pair in answer["waiting"])
         groups = {
             row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]
@@ -104,12 +116,15 @@ class Overview:
                 "map_version": max((status["map_version"] or 0 for status in statuses.values()), default=0),
             },
             "health": [
-                reason._asdict() for reason in
-                reasons(self._own, shown, page["groups"], leaderless, cluster, len(locked), settings, slow)
+                reason._asdict() for reason in reasons(
+                    self._own, shown, page["groups"], leaderless, cluster, len(locked), settings, slow,
+                    database,
+                )
             ],
             "nodes": shown, "groups": groups, "load": self._load.shown(now_s),
             "events": dict(self._feed.shown), "slow": dict(self._slow),
             "contended": list(contended), "circles": locked,
+            **({} if database is None else {"database": database}),
         }
         return self.sections
 

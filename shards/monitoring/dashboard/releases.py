@@ -19,6 +19,11 @@ def known_levels(
     return levels
 
 
+def process_levels(database: Mapping[str, Any]) -> dict[int, int | None]:
+    """The same for the running processes of a database, by their places in its list."""
+    return {at: one["level"] for at, one in enumerate(database["processes"]) if one["state"] != "silent"}
+
+
 def older_nodes(levels: Mapping[int, int | None]) -> set[int]:
     """The nodes that know fewer levels than another one."""
     newest = max((level for level in levels.values() if level is not None), default=0)

@@ -23,10 +23,14 @@ export function eventsPage() {
   return [h("h1", {}, "Events"), card("Since the nodes started", { note: "the latest first" }, eventRows(events))];
 }
 
+function label([kind, , words]) {
+  return live.sections.database && (kind === "sync" || kind === "replication") ? "the database" : words;
+}
+
 function slowest(call) {
   const parts = PARTS.filter(([, field]) => call[field] > 0);
   parts.sort((a, b) => call[b[1]] - call[a[1]]);
-  return parts[0]?.[2] ?? text.NONE;
+  return parts.length ? label(parts[0]) : text.NONE;
 }
 
 export function slowTable(calls) {
@@ -34,7 +38,7 @@ export function slowTable(calls) {
     ["Time", (call) => time(call.at)],
     ["Call", (call) => [text.name(call.operation), call.calls > 1 ? h("span", { class: "note" }, ` ×${text.count(call.calls)}`) : null], { grow: true }],
     ["Took", (call) => text.duration(call.total_ms), { number: true }],
-    ["Where the time went", (call) => h("span", { class: "split", title: PARTS.filter(([, field]) => call[field] !== undefined).map(([, field, label]) => `${label}: ${text.duration(call[field])}`).join("\n") },
+    ["Where the time went", (call) => h("span", { class: "split", title: PARTS.filter(([, field]) => call[field] !== undefined).map((part) => `${label(part)}: ${text.duration(call[part[1]])}`).join("\n") },
       h("span", { class: "parts", "aria-hidden": "true" }, PARTS.map(([kind, field]) => call[field] > 0
         ? h("span", { key: field, class: kind, "width%": (100 * call[field]) / call.total_ms }) : null)), h("span", {}, slowest(call))), { low: 2 }],
     ["Group", (call) => h("a", { href: `#/groups/${call.group}` }, String(call.group)), { number: true, low: 1 }],

@@ -78,7 +78,8 @@ function draw() {
 function badge(address) {
   const sections = live.sections;
   const number = sections === null ? 0 : {
-    waiting: sections.contended.length, slow: recent(live.slow), nodes: sections.nodes.filter((node) => !node.up).length,
+    waiting: sections.contended.length, slow: recent(live.slow),
+    nodes: sections.nodes.filter((node) => !node.up).length + (sections.database?.processes.filter((one) => one.state === "silent").length ?? 0),
   }[address];
   return number ? h("span", { class: "badge" }, text.count(number)) : null;
 }
@@ -108,6 +109,7 @@ function lost() {
   return h("div", { key: "lost", class: "lost", role: "alert" },
     h("p", {}, h("strong", {}, `${text.name(live.sections.own)} does not answer.`),
       ` This page shows how things were at ${text.clock(live.lostAt)}. It tries again every two seconds.`),
+    live.sections.database ? h("p", {}, "Another process may have taken over. Open the dashboard of any process that runs: a standby names the active one.") : null,
     others.length ? h("p", {}, "Look from another node: ", others.map((node, at) => [at ? ", " : "", h("a", { href: node.dashboard + location.hash }, text.name(node.name))])) : null);
 }
 

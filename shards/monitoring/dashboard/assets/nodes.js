@@ -1,5 +1,6 @@
 // The nodes of the cluster.
 
+import { databaseCards } from "./database.js";
 import { h } from "./dom.js";
 import { live } from "./live.js";
 import { card, facts, meter, nodeMark, state, table } from "./parts.js";
@@ -41,8 +42,9 @@ export function nodeTable(nodes) {
 }
 
 export function nodesPage() {
-  const { nodes } = live.sections;
-  return [h("h1", {}, text.plural(nodes.length, "node")), h("div", { class: "tiles" }, nodes.map((node) =>
+  const { nodes, database } = live.sections;
+  const title = database ? text.plural(database.processes.length, "process", "processes") : text.plural(nodes.length, "node");
+  return [h("h1", {}, title), database ? databaseCards(database) : null, h("div", { class: "tiles" }, nodes.map((node) =>
     card(nodeLabel(node.name), { key: node.node, class: node.up ? "" : "away" },
       h("p", { class: "line" }, nodeState(node), node.problems.map(([check, problem]) => h("span", { key: check, class: "note" }, text.name(`${check}: ${problem}`)))),
       facts([

@@ -1,6 +1,7 @@
 // The first page: is it healthy, who leads, what is slow, who waits for whom.
 
 import { chart } from "./chart.js";
+import { databaseCards, processSummary } from "./database.js";
 import { h } from "./dom.js";
 import { eventRows, slowTable } from "./history.js";
 import { live } from "./live.js";
@@ -10,7 +11,7 @@ import * as text from "./text.js";
 import { contendedList, nobodyWaits } from "./waiting.js";
 
 export function overviewPage() {
-  const { nodes, contended } = live.sections;
+  const { nodes, contended, database } = live.sections;
   const newest = (rows, many) => [...rows.values()].sort((a, b) => b.at - a.at).slice(0, many);
   const slow = newest(live.slow, 6);
   return [
@@ -20,7 +21,8 @@ export function overviewPage() {
       chart("Latency", live.load, [
         ["one", "median", (row) => row[1]], ["two", "99th percentile", (row) => row[2]],
       ], text.duration)),
-    card("Nodes", { more: ["All details", "#/nodes"] }, nodeTable(nodes)),
+    database ? databaseCards(database) : null,
+    card(database ? "Active process" : "Nodes", { more: ["All details", "#/nodes"] }, nodeTable(nodes)),
     h("div", { class: "halves" },
       card("Who waits for whom", { more: contended.length ? ["All", "#/waiting"] : undefined },
         contended.length ? contendedList(contended.slice(0, 4), 3)
@@ -32,10 +34,11 @@ export function overviewPage() {
 }
 
 function health() {
-  const { health: reasons, nodes, cluster } = live.sections;
+  const { health: reasons, nodes, cluster, database } = live.sections;
   const up = nodes.filter((node) => node.up).length;
   const groups = [...live.groups.values()];
   const led = groups.filter((group) => group.leader !== null).length;
+  const members = database ? processSummary(database) : `${up} of ${text.plural(nodes.length, "node")} ${up === 1 ? "answers" : "answer"}`;
   const worst = reasons[0]?.weight ?? "good";
   const title = {
     bad: "Some calls are blocked or failing", warning: "The cluster is up, but needs attention",
@@ -43,7 +46,7 @@ function health() {
   }[worst];
   return h("section", { class: `card health ${worst}` },
     h("div", { class: "verdict" }, h("h1", {}, title),
-      h("p", { class: "note" }, `${up} of ${text.plural(nodes.length, "node")} ${up === 1 ? "answers" : "answer"} · ${led} of ${text.plural(groups.length, "group")} ${led === 1 ? "has" : "have"} a leader`,
+      h("p", { class: "note" }, `${members} · ${led} of ${text.plural(groups.length, "group")} ${led === 1 ? "has" : "have"} a leader`,
         cluster.answers ? "" : " · the leader of group 0 does not answer")),
     reasons.length === 0 ? null : h("ul", { class: "reasons" }, reasons.slice(0, 8).map((reason) =>
       h("li", { key: reason.text, class: reason.weight },

@@ -70,7 +70,7 @@ class Stage(Led):
         self.admin = Administration(
             NODE, cluster, here, up, routing.next_node, unused, lambda guard, operation: None, audited.begin,
             under_way, GroupAdministration(NODE, here.touch, out, unused, under_way.wait, under_way.reply),
-            ClusterAdministration(NODE, cluster, up, {}, unused, unused, {}),
+            ClusterAdministration(NODE, cluster, up, {}, unused, unused, {}, lambda: None),
             Observation(cluster, here.all, bytes(16), unused, NoProcess(), unused, unused, unused),
         )
         self.guard = Guard(CLIENT, Caller("10.0.0.7", "alice"))
