@@ -10,13 +10,17 @@ import subprocess
 import pytest
 import yaml
 
+from quorate.shards.monitoring.database_metrics import DATABASE_FAMILIES
 from quorate.shards.monitoring.metrics import FAMILIES, PREFIX
 from tests.helpers.devprocess import ROOT
 
 RULES = ROOT / "ops" / "deploy" / "prometheus" / "quorate.rules.yaml"
 RULE_TESTS = RULES.with_name("quorate.tests.yaml")
 DASHBOARD = ROOT / "ops" / "deploy" / "grafana" / "quorate.json"
-LABELS = {PREFIX + family.name: {*family.labels, "instance", "job"} for family in FAMILIES}
+LABELS = {
+    PREFIX + family.name: {*family.labels, "instance", "job", "namespace"}
+    for family in (*FAMILIES, *DATABASE_FAMILIES)
+}
 
 
 def check(expression: str) -> None:

@@ -12,6 +12,10 @@ inhibit_rules:
   - source_matchers: [alertname="QuorateNodeDown"]
     target_matchers: [alertname="QuorateNotReady"]
     equal: [instance]
+  # This one names the cause.
+  - source_matchers: [alertname="QuorateNeedsRecover"]
+    target_matchers: [alertname="QuorateDatabaseUnusable"]
+    equal: [instance]
 
 receivers:
   - name: on-call

@@ -139,3 +139,64 @@ groups:
         annotations:
           summary: "nodes run {{ $value }} different releases"
           runbook: docs/runbook.md#quoratereleasesdiffer
+  # For processes with --database. Give each such cluster a job or a label "namespace" of its own.
+  - name: quorate-postgres
+    rules:
+      - alert: QuorateNoActiveProcess
+        expr: >-
+          max by (job, namespace) (quorate_database_role{role="active"} * ignoring (role) quorate_database_usable) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "no process serves the cluster on PostgreSQL, so all calls wait"
+          runbook: docs/runbook.md#quoratenoactiveprocess
+      - alert: QuorateDatabaseUnusable
+        expr: quorate_database_usable == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the database"
+          runbook: docs/runbook.md#quoratedatabaseunusable
+      - alert: QuorateNeedsRecover
+        expr: quorate_database_needs_recover > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not take over: the database may have lost writes"
+          runbook: docs/runbook.md#quorateneedsrecover
+      - alert: QuorateLostWrites
+        expr: quorate_database_lost_writes > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "a client of {{ $labels.instance }} has seen writes that the database lacks"
+          runbook: docs/runbook.md#quoratelostwrites
+      - alert: QuorateNoStandby
+        expr: quorate_database_standbys == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "no standby could take over from {{ $labels.instance }} at once"
+          runbook: docs/runbook.md#quoratenostandby
+      - alert: QuorateStandbyLag
+        expr: quorate_database_lag_seconds > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "the standby {{ $labels.instance }} is {{ $value | humanizeDuration }} behind the journal"
+          runbook: docs/runbook.md#quoratestandbylag
+      - alert: QuorateJournalTooLarge
+        expr: >-
+          quorate_database_journal_bytes > 2 * quorate_database_journal_bound_bytes and ignoring (role) quorate_database_role{role="active"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the journal of {{ $labels.instance }} takes {{ $value | humanize1024 }}B, over twice its bound"
+          runbook: docs/runbook.md#quoratejournaltoolarge
+      - alert: QuorateSlowCommits
+        expr: >-
+          histogram_quantile(0.99, sum by (instance, le) (rate(quorate_database_commit_duration_seconds_bucket[5m]))) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 % of the commits of {{ $labels.instance }} take longer than 100 ms"
+          runbook: docs/runbook.md#quorateslowcommits

@@ -258,3 +258,122 @@ tests:
             exp_annotations:
               summary: "nodes run 2 different releases"
               runbook: docs/runbook.md#quoratereleasesdiffer
+  # p2 takes over from p1, and later loses the database. p3 belongs to another cluster.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_role{instance="p1",job="quorate",role="active"}', values: '1x3 0x10'}
+      - {series: 'quorate_database_usable{instance="p1",job="quorate"}', values: '1x14'}
+      - {series: 'quorate_database_role{instance="p2",job="quorate",role="active"}', values: '0x4 1x9'}
+      - {series: 'quorate_database_usable{instance="p2",job="quorate"}', values: '1x8 0x5'}
+      - {series: 'quorate_database_role{instance="p3",job="quorate",namespace="other",role="active"}', values: '1x14'}
+      - {series: 'quorate_database_usable{instance="p3",job="quorate",namespace="other"}', values: '1x14'}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: QuorateNoActiveProcess, exp_alerts: []}
+      - {eval_time: 4m, alertname: QuorateNoActiveProcess, exp_alerts: []}
+      - {eval_time: 5m, alertname: QuorateNoActiveProcess, exp_alerts: []}
+      - {eval_time: 8m, alertname: QuorateNoActiveProcess, exp_alerts: []}
+      - eval_time: 12m
+        alertname: QuorateNoActiveProcess
+        exp_alerts:
+          - exp_labels: {job: quorate, severity: critical}
+            exp_annotations:
+              summary: "no process serves the cluster on PostgreSQL, so all calls wait"
+              runbook: docs/runbook.md#quoratenoactiveprocess
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_usable{instance="p1",job="quorate"}', values: '1 0x10'}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: QuorateDatabaseUnusable, exp_alerts: []}
+      - eval_time: 5m
+        alertname: QuorateDatabaseUnusable
+        exp_alerts:
+          - exp_labels: {instance: p1, job: quorate, severity: warning}
+            exp_annotations:
+              summary: "p1 cannot use the database"
+              runbook: docs/runbook.md#quoratedatabaseunusable
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_needs_recover{instance="p1",job="quorate"}', values: '0 1 0 1x5'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: QuorateNeedsRecover, exp_alerts: []}
+      - {eval_time: 2m, alertname: QuorateNeedsRecover, exp_alerts: []}
+      - eval_time: 5m
+        alertname: QuorateNeedsRecover
+        exp_alerts:
+          - exp_labels: {instance: p1, job: quorate, severity: critical}
+            exp_annotations:
+              summary: "p1 does not take over: the database may have lost writes"
+              runbook: docs/runbook.md#quorateneedsrecover
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_lost_writes{instance="p1",job="quorate"}', values: '0 1x5'}
+    alert_rule_test:
+      - {eval_time: 0m, alertname: QuorateLostWrites, exp_alerts: []}
+      - eval_time: 1m
+        alertname: QuorateLostWrites
+        exp_alerts:
+          - exp_labels: {instance: p1, job: quorate, severity: critical}
+            exp_annotations:
+              summary: "a client of p1 has seen writes that the database lacks"
+              runbook: docs/runbook.md#quoratelostwrites
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_standbys{instance="p1",job="quorate"}', values: '1 0x10'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: QuorateNoStandby, exp_alerts: []}
+      - eval_time: 8m
+        alertname: QuorateNoStandby
+        exp_alerts:
+          - exp_labels: {instance: p1, job: quorate, severity: warning}
+            exp_annotations:
+              summary: "no standby could take over from p1 at once"
+              runbook: docs/runbook.md#quoratenostandby
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_lag_seconds{instance="p1",job="quorate"}', values: '0 30x10'}
+      - {series: 'quorate_database_lag_seconds{instance="p2",job="quorate"}', values: '0.1x11'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: QuorateStandbyLag, exp_alerts: []}
+      - eval_time: 8m
+        alertname: QuorateStandbyLag
+        exp_alerts:
+          - exp_labels: {instance: p1, job: quorate, severity: warning}
+            exp_annotations:
+              summary: "the standby p1 is 30s behind the journal"
+              runbook: docs/runbook.md#quoratestandbylag
+  # The journal may double during a dump. Only the active process raises the alert.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_journal_bytes{instance="p1",job="quorate"}', values: '400000000x20 1073741824x20'}
+      - {series: 'quorate_database_journal_bound_bytes{instance="p1",job="quorate"}', values: '209715200x41'}
+      - {series: 'quorate_database_role{instance="p1",job="quorate",role="active"}', values: '1x41'}
+      - {series: 'quorate_database_journal_bytes{instance="p2",job="quorate"}', values: '400000000x20 1073741824x20'}
+      - {series: 'quorate_database_journal_bound_bytes{instance="p2",job="quorate"}', values: '209715200x41'}
+      - {series: 'quorate_database_role{instance="p2",job="quorate",role="active"}', values: '0x41'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: QuorateJournalTooLarge, exp_alerts: []}
+      - eval_time: 40m
+        alertname: QuorateJournalTooLarge
+        exp_alerts:
+          - exp_labels: {instance: p1, job: quorate, severity: warning}
+            exp_annotations:
+              summary: "the journal of p1 takes 1GiB, over twice its bound"
+              runbook: docs/runbook.md#quoratejournaltoolarge
+  # p2 is a standby, which commits nothing.
+  - interval: 1m
+    input_series:
+      - {series: 'quorate_database_commit_duration_seconds_bucket{instance="p1",job="quorate",le="0.1"}', values: '0+90x30'}
+      - {series: 'quorate_database_commit_duration_seconds_bucket{instance="p1",job="quorate",le="0.5"}', values: '0+100x30'}
+      - {series: 'quorate_database_commit_duration_seconds_bucket{instance="p1",job="quorate",le="+Inf"}', values: '0+100x30'}
+      - {series: 'quorate_database_commit_duration_seconds_bucket{instance="p2",job="quorate",le="0.1"}', values: '0x30'}
+      - {series: 'quorate_database_commit_duration_seconds_bucket{instance="p2",job="quorate",le="0.5"}', values: '0x30'}
+      - {series: 'quorate_database_commit_duration_seconds_bucket{instance="p2",job="quorate",le="+Inf"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: QuorateSlowCommits, exp_alerts: []}
+      - eval_time: 20m
+        alertname: QuorateSlowCommits
+        exp_alerts:
+          - exp_labels: {instance: p1, severity: warning}
+            exp_annotations:
+              summary: "1 % of the commits of p1 take longer than 100 ms"
+              runbook: docs/runbook.md#quorateslowcommits
