@@ -1,0 +1,116 @@
+"""A TCP relay on loopback that fails as a network does."""
+
+from __future__ import annotations
+
+import socket
+import threading
+from contextlib import suppress
+from typing import Final
+
+HOST: Final = "127.0.0.1"
+_CHUNK_BYTES: Final = 256 << 10
+
+
+class _Link:
+    """One connection through the relay."""
+
+    def __init__(self, near: socket.socket, far: socket.socket) -> None:
+        self.near: Final = near
+        self.far: Final = far
+        self.loses_answers = False
+        self.ends_at_a_loss = False
+
+    def end(self) -> None:
+        for one in (self.near, self.far):
+            with suppress(OSError):  # It has ended already.
+                one.shutdown(socket.SHUT_RDWR)
+
+
+class Relay:
+    """Passes connections on to another port of loopback, on threads of its own."""
+
+    def __init__(self, target: int) -> None:
+        self.target = target
+        """The port for new connections."""
+        self.lost_answers = 0
+        self._listener: Final = socket.create_server((HOST, 0))
+        self.port: Final[int] = self._listener.getsockname()[1]
+        self._links: Final[set[_Link]] = set()
+        self._lock: Final = threading.Lock()
+        self._refuses = False
+        self._flows: Final = threading.Event()
+        self._flows.set()
+        self._accepting: Final = threading.Thread(target=self._accept, name="relay", daemon=True)
+        self._accepting.start()
+
+    def drop(self) -> None:
+        """Ends all connections, and each new one at once."""
+        with self._lock:
+            self._refuses = True
+            for link in self._links:
+                link.end()
+
+    def hold(self) -> None:
+        """Passes nothing on, not even the end of a connection. As with TCP, it arrives after :meth:`heal`,
+        however long ago its sender gave up."""
+        self._flows.clear()
+
+    def lose_answers(self, *, then_end: bool) -> None:
+        """The present connections pass requests on, but never again an answer. ``then_end``: each ends when
+        it has lost one. New connections work."""
+        with self._lock:
+            for link in self._links:
+                link.ends_at_a_loss, link.loses_answers = then_end, True
+
+    def heal(self) -> None:
+        """Ends :meth:`drop` and :meth:`hold`."""
+        self._refuses = False
+        self._flows.set()
+
+    def close(self) -> None:
+        """Ends all connections, and stops listening."""
+        self.drop()
+        self._flows.set()
+        self._listener.shutdown(socket.SHUT_RDWR)
+        self._accepting.join()
+        self._listener.close()
+
+    def _accept(self) -> None:
+        while True:
+            try:
+                near, _ = self._listener.accept()
+            except OSError:  # The relay is closed.
+                return
+            threading.Thread(target=self._serve, args=(near,), name="relay", daemon=True).start()
+
+    def _serve(self, near: socket.socket) -> None:
+        with near, socket.socket() as far:
+            self._flows.wait()
+            if self._refuses or far.connect_ex((HOST, self.target)):
+                return
+            link = _Link(near, far)
+            with self._lock:
+                if self._refuses:
+                    return
+                self._links.add(link)
+            for one in (near, far):
+                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            answers = threading.Thread(target=self._pass, args=(link, far, near), name="relay", daemon=True)
+            answers.start()
+            self._pass(link, near, far)
+            answers.join()
+            with self._lock:
+                self._links.remove(link)
+
+    def _pass(self, link: _Link, source: socket.socket, sink: socket.socket) -> None:
+        with suppress(OSError):  # One side has reset the connection.
+            while data := source.recv(_CHUNK_BYTES):
+                self._flows.wait()
+                if sink is link.far or not link.loses_answers:
+                    sink.sendall(data)
+                    continue
+                self.lost_answers += 1
+                if link.ends_at_a_loss:
+                    break
+        self._flows.wait()
+        link.end()
