@@ -1,0 +1,98 @@
+"""A journal in PostgreSQL as one writer uses it, and other sessions beside it."""
+
+import contextlib
+import os
+
+import psycopg
+
+from quorate.shards.database.connection import Connection
+from quorate.shards.database.journal import Record, finish
+from quorate.shards.database.postgres import PostgresJournal
+from tests.helpers.databases import new_schema
+from tests.helpers.waiting import GUARD_S
+
+CLUSTER = b"c" * 16
+FOUNDER = b"f" * 16
+
+
+class Pen:
+    """A writer with a connection of its own. It appends behind the last record that it knows."""
+
+    def __init__(self, journal):
+        self.journal = journal
+        self.id = os.urandom(16)
+        self.last = Record(1, FOUNDER, CLUSTER, 1, 1)
+
+    def look(self, *arguments):
+        look = finish(self.journal.look(*arguments))
+        self.last = look.head
+        return look
+
+    def append(self, body=b"x", *, base=None, turns=False):
+        record = Record(self.last.seq + 1, self.id, CLUSTER, base or self.last.base, 1, body, turns)
+        finish(self.journal.append(record, self.last.writer, 1))
+        self.last = record
+        return record.seq
+
+    def copy(self):
+        """Appends a whole copy of two records, and returns the number of the first."""
+        began = self.append(turns=True)
+        self.append(base=began)
+        return began
+
+    def records(self):
+        return finish(self.journal.since(0))
+
+    def seqs(self):
+        return [record.seq for record in self.records()]
+
+    def sql(self, statement):
+        return self.journal.connection.run(statement.encode())
+
+
+class Journals(contextlib.ExitStack):
+    """A new journal with one record. Leaving it closes all connections."""
+
+    def __init__(self, server):
+        super().__init__()
+        self.server = server
+        self.schema = new_schema()
+        founder = self.pen()
+        finish(founder.journal.create(founder.last._replace(body=b"first")))
+        founder.journal.connection.disconnect()
+
+    def pen(self, url=None, patience_s=GUARD_S):
+        connection = self.enter_context(contextlib.closing(Connection(url or self.server.url, patience_s)))
+        return Pen(PostgresJournal(connection, self.schema))
+
+    def session(self, name="test"):
+        """A connection of the superuser."""
+        place = {"host": "127.0.0.1", "port": self.server.port, "user": "postgres", "dbname": "app"}
+        connection = psycopg.connect(**place, application_name=name, autocommit=True)
+        return self.enter_context(contextlib.closing(connection))
+
+    def pin(self):
+        """Takes the locks that ``pg_dump`` takes, until ``ROLLBACK`` on the session that it returns."""
+        session = self.session()
+        session.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        session.execute(f"LOCK {self.schema}.journal IN ACCESS SHARE MODE")
+        return session
+
+    def parts(self):
+        """For each part, the numbers of its records."""
+        with self.session() as session:
+            names = session.execute(
+                f"SELECT inhrelid::regclass::text FROM pg_inherits WHERE inhparent = '{self.schema}.journal'"
+                "::regclass"
+            ).fetchall()
+            records = "SELECT seq FROM {} WHERE body IS NOT NULL ORDER BY 1"
+            return {
+                int(name.rpartition("_")[2]): [seq for seq, in session.execute(records.format(name))]
+                for name, in names
+            }
+
+    def set_for_the_role(self, setting):
+        """New connections of the owner have a setting, until the journal is left."""
+        session = self.session()
+        session.execute(f"ALTER ROLE app SET {setting}")
+        self.callback(session.execute, "ALTER ROLE app RESET ALL")

@@ -1,0 +1,190 @@
+"""Real processes lose nothing and serve nothing outdated when they freeze, or when their database fails."""
+
+import os
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+
+import pytest
+
+import quorate.blocking
+from quorate.bench.postgres.relay import Relay
+from quorate.bench.postgres.server import url_of
+from quorate.bench.postgres.site import replica_of
+from tests.compat.small_client import MAP_TYPE, SmallClient
+from tests.helpers.databases import a_cluster, a_server
+from tests.helpers.devprocess import free_port
+from tests.helpers.devprocess import quorate as command
+from tests.helpers.waiting import GUARD_S, wait_until
+
+pytestmark = pytest.mark.cluster
+RECOVER = "run `quorate recover --database`"
+LARGE = bytes(1_000_000)
+
+
+def connect(cluster):
+    return quorate.blocking.connect(cluster.url, session_timeout=GUARD_S)
+
+
+def address(cluster, number):
+    host, port = cluster.addresses[number].split(":")
+    return host, int(port)
+
+
+@pytest.mark.long("faults")
+@pytest.mark.parametrize("is_cut_off", [False, True])
+def test_a_process_that_wakes_with_a_read_in_its_socket_does_not_answer_it(cluster, server, is_cut_off):
+    with closing(Relay(server.port)) as relay:
+        frozen = cluster.start(0, database=url_of(relay.port)).process
+        cluster.start(1)
+        with closing(SmallClient([address(cluster, 0), address(cluster, 1)], 60_000)) as reader:
+            entries = reader.create("entries", MAP_TYPE, 1)
+            reader.put(entries, "key", "old")
+            assert reader.get(entries, "key") == "old"
+            frozen.send_signal(signal.SIGSTOP)
+            if is_cut_off:
+                relay.hold()
+            cluster.active(besides=0)
+            with quorate.blocking.connect(f"quorate://{cluster.addresses[1]}") as writer:
+                writer.map("entries").put("key", "new")
+            send = reader.send
+
+            def send_and_wake(*frame):
+                send(*frame)
+                frozen.send_signal(signal.SIGCONT)
+
+            reader.send = send_and_wake
+            assert reader.get(entries, "key") == "new"
+
+
+@pytest.mark.long("faults")
+@pytest.mark.parametrize("frozen", [0, 1], ids=["active", "standby"])
+def test_a_process_that_wakes_after_its_part_was_truncated_loads_the_store_again(cluster, server, frozen):
+    def record(which):
+        return int(server.sql(f"SELECT {which}(seq) FROM {cluster.schema}.journal"))
+
+    cluster.start(0)
+    cluster.start(1)
+    with connect(cluster) as client:
+        entries = client.map("entries", partitions=1)
+        entries.put_many({"deleted": 1, "kept": 1, "changed": 1})
+        cluster.running[frozen].process.send_signal(signal.SIGSTOP)
+        entries.remove("deleted")
+        entries.put("changed", 2)
+        known = record("max")
+        wait_until(lambda: [entries.put("large", LARGE) for _ in range(10)] and record("min") > known)
+        cluster.running[frozen].process.send_signal(signal.SIGCONT)
+        if frozen == 0:
+            cluster.wait_for_log(0, "another process has taken over")
+        cluster.end(1 - frozen)
+        assert dict(entries.items()) == {"kept": 1, "changed": 2, "large": LARGE}
+
+
+@contextmanager
+def a_lagging_replica(folder):
+    """Yields processes whose URL names two servers, a function that stops the replication, and one that fails
+    over."""
+    with ExitStack() as stack:
+        primary = stack.enter_context(a_server())
+        link = stack.enter_context(closing(Relay(primary.port)))
+        replica = stack.enter_context(closing(replica_of(primary, free_port(1), link, is_synchronous=False)))
+
+        def lag():
+            written = primary.sql("SELECT pg_current_wal_flush_lsn()")
+            wait_until(lambda: replica.sql(f"SELECT pg_last_wal_receive_lsn() >= '{written}'") == "t")
+            link.hold()
+
+        def fail_over():
+            primary.stop(signal.SIGQUIT)
+            link.drop()
+            replica.promote()
+
+        yield stack.enter_context(a_cluster(url_of(primary.port, replica.port), folder)), lag, fail_over
+
+
+def next_token(client):
+    with client.lock("nightly") as grant:
+        return grant.token
+
+
+@pytest.mark.long("faults")
+def test_the_active_process_finds_the_new_primary_and_sends_it_what_is_lost(tmp_path):
+    with a_lagging_replica(tmp_path) as (cluster, lag, fail_over):
+        cluster.start(0)
+        cluster.start(1)
+        with connect(cluster) as client:
+            lag()
+            client.map("entries").put("late", 1)
+            with client.lock("nightly") as grant:
+                fail_over()
+                client.map("entries").put("later", 1)
+                cluster.wait_for_log(0, "they were sent again")
+                cluster.end(0, signal.SIGKILL)
+                assert dict(client.map("entries").items()) == {"late": 1, "later": 1}
+                assert client.lock("nightly").holder().token == grant.token
+
+
+@pytest.mark.long("faults")
+@pytest.mark.parametrize("why", ["it has died", "too much is lost"])
+def test_a_failover_that_the_active_process_cannot_repair_blocks_until_recover(tmp_path, why):
+    with a_lagging_replica(tmp_path) as (cluster, lag, fail_over):
+        cluster.start(0)
+        with connect(cluster) as client:
+            client.map("entries").put("early", 1)
+            lag()
+            token = max(next_token(client) for _ in range(5))
+            for _ in range(40 if why == "too much is lost" else 1):
+                client.map("entries").put("late", LARGE)
+        if why == "it has died":
+            cluster.end(0, signal.SIGKILL)
+        fail_over()
+        if why == "too much is lost":
+            cluster.wait_for_log(0, "lost more records than this process has kept")
+        cluster.launch(1, "--takeover", "1s")  # It has seen nothing itself.
+        cluster.wait_for_log(1, RECOVER)
+        wait_until(lambda: cluster.running[1].last_line().startswith("standby:"))
+        # It refuses while any process writes, and watches for longer than a takeover would take.
+        recovered = command("recover", *cluster.place, "--yes")
+        assert recovered.returncode == 0, recovered.stderr
+        with quorate.blocking.connect(cluster.url) as client:
+            assert dict(client.map("entries").items()) == {"early": 1}
+            assert next_token(client) > token
+
+
+@contextmanager
+def a_small_disk(server):
+    disk, owner = server.folder / "disk", server.data.stat()
+    disk.mkdir()
+    options = f"size=48m,uid={owner.st_uid},gid={owner.st_gid},mode=700"
+    made = subprocess.run(
+        ["mount", "-t", "tmpfs", "-o", options, "tmpfs", disk], check=False, capture_output=True, text=True
+    )
+    if made.returncode:
+        pytest.skip(f"this computer mounts no tmpfs: {made.stderr}")
+    try:
+        yield disk
+    finally:
+        subprocess.run(["umount", "--lazy", disk], check=True)
+
+
+@pytest.mark.long("faults")
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a disk")
+def test_a_full_tablespace_stops_writes_until_there_is_space_and_loses_none(tmp_path):
+    with a_server() as server, a_small_disk(server) as disk, a_cluster(server.url, tmp_path) as cluster:
+        server.sql(f"CREATE TABLESPACE small OWNER app LOCATION '{disk}'")
+        server.sql("ALTER ROLE app SET default_tablespace = small")
+        cluster.start(0)
+        cluster.start(1)
+        with connect(cluster) as client, ThreadPoolExecutor(1) as pool:
+            entries = client.map("entries")
+            written = pool.submit(lambda: [entries.put(key, LARGE) for key in range(30)])
+            try:
+                cluster.wait_for_log(0, "No space left on device")
+                cluster.wait_for_log(0, "the node stops serving")
+                assert not written.done()
+            finally:
+                subprocess.run(["mount", "-o", "remount,size=1g", disk], check=True)
+            written.result()
+            cluster.end(cluster.active(), signal.SIGKILL)
+            assert dict(entries.items()) == dict.fromkeys(range(30), LARGE)
