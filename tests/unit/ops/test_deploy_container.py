@@ -45,6 +45,17 @@ def test_the_image_runs_a_node_as_its_own_user() -> None:
     assert re.findall(r"^USER (.*)$", CONTAINERFILE, re.MULTILINE) == ["7400:7400"]
 
 
+def test_the_image_has_the_locked_packages_and_the_driver_for_postgres() -> None:
+    def locked(path: str) -> set[str]:
+        return set(re.findall(r"^[\w.-]+==\S+", (FOLDER.parents[2] / path).read_text(), re.MULTILINE))
+
+    [path] = re.findall(r"^COPY (requirements/\S+)", CONTAINERFILE, re.MULTILINE)
+    assert f"--require-hashes -r /build/{Path(path).name}" in CONTAINERFILE
+    assert f"!{path}\n" in (FOLDER / "Containerfile.dockerignore").read_text()
+    assert locked("requirements/install.lock") < locked(path) < locked("requirements/dev.lock")
+    assert {"psycopg", "psycopg-binary"} < {one.partition("==")[0] for one in locked(path)}
+
+
 def test_the_health_check_asks_the_port_that_the_node_opens() -> None:
     [check] = re.findall(r"^    CMD (\[.*\])$", CONTAINERFILE, re.MULTILINE)
     assert "http://127.0.0.1:7600/livez" in json.loads(check)[2]
