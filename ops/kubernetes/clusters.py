@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+import trio
+
 from quorate.ops.cli.common import administer
 from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Api, Object, path_of
-from quorate.ops.kubernetes.cluster_client import reached, remove_member
-from quorate.ops.kubernetes.objects import ClusterObjects, check_owner, path_to, selector
+from quorate.ops.kubernetes.cluster_client import ANSWER_S, reached, remove_member
+from quorate.ops.kubernetes.objects import ClusterObjects, check_owner, path_to, replicas_of, selector
+from quorate.ops.kubernetes.on_database import fault, misfit, orphaned, roles
 from quorate.ops.kubernetes.outcomes import LOOK_S, SOON_S, Condition, Outcome
 from quorate.ops.kubernetes.removals import Removals
 from quorate.ops.kubernetes.scaling import Seen, next_step
@@ -45,14 +48,28 @@ class Clusters:
         """Takes the next step. May be repeated at any time."""
         if cluster["metadata"].get("deletionTimestamp"):
             return Outcome([Condition("Ready", False, "Deleted")])  # Kubernetes deletes what it owns.
-        name, wanted = cluster["metadata"]["name"], cluster["spec"]["replicas"]
-        path = path_of("apps/v1", "statefulsets", cluster["metadata"]["namespace"], name)
+        metadata = cluster["metadata"]
+        path = path_of("apps/v1", "statefulsets", metadata["namespace"], metadata["name"])
         found = await self._api.find(path)
+        if found is not None:
+            check_owner(found, cluster)
+        if reason := await orphaned(self._api, cluster, found) or misfit(cluster["spec"]):
+            return Outcome([Condition("Ready", False, "Refused", reason)])
+        step = self._on_database if cluster["spec"].get("database") else self._on_volumes
+        outcome, answers = await step(cluster, found)
+        remaining = await self.removals.sweep(cluster) if answers else ""
+        if not remaining:
+            return outcome
+        deleting = Condition("Deleting", True, "Waits", remaining)
+        return Outcome([*outcome.conditions, deleting], outcome.fields, SOON_S)
+
+    async def _on_volumes(self, cluster: Object, found: Object | None) -> tuple[Outcome, bool]:
+        """The step for Raft nodes with the stateful set ``found``. Also returns whether a node answers."""
+        name, wanted = cluster["metadata"]["name"], replicas_of(cluster["spec"])
         # A cluster that begins with a backup has one node at first, and then grows.
         replicas, waits_for = 1 if cluster["spec"].get("restore") else wanted, ""
         description, silence = None, ""
         if found is not None:
-            check_owner(found, cluster)
             description, silence = await self._described(cluster)
             status = found.get("status") or {}
             pods, ready = status.get("replicas", 0), status.get("readyReplicas", 0)
@@ -61,16 +78,43 @@ class Clusters:
             if leftover:
                 async with self.reached(cluster) as client:
                     await remove_member(client, leftover)
-        for one in self.objects(cluster).all(replicas):
-            await self._api.apply(path_to(one), one)
+        await self._apply(cluster, replicas)
         outcome = self._outcome(
             cluster, found, replicas, waits_for, silence or ("" if description else "no node answers")
         )
-        remaining = await self.removals.sweep(cluster) if description else ""
-        if not remaining:
-            return outcome
-        deleting = Condition("Deleting", True, "Waits", remaining)
-        return Outcome([*outcome.conditions, deleting], outcome.fields, SOON_S)
+        return outcome, bool(description)
+
+    async def _on_database(self, cluster: Object, found: Object | None) -> tuple[Outcome, bool]:
+        """The same for processes on a database. They hold no data, so their number changes at once."""
+        name, wanted = cluster["metadata"]["name"], replicas_of(cluster["spec"])
+        await self._apply(cluster, wanted)
+        database, silence = (None, "no pod runs yet") if found is None else await self._active(cluster)
+        pods = ((found or {}).get("status") or {}).get("replicas", 0)
+        waits_for = "" if pods == wanted else f"there are {pods} pods, and {wanted} are wanted"
+        outcome = self._outcome(cluster, found, wanted, waits_for, silence)
+        ready, scaling = outcome.conditions
+        if ready.holds and database is not None:
+            ready = fault(database, name, wanted) or ready
+        fields = {**outcome.fields, **roles(database)}
+        return Outcome([ready, scaling], fields, outcome.again_s if ready.holds else SOON_S), not silence
+
+    async def _apply(self, cluster: Object, replicas: int) -> None:
+        for one in self.objects(cluster).all(replicas):
+            await self._api.apply(path_to(one), one)
+
+    async def _active(self, cluster: Object) -> tuple[dict[str, Any] | None, str]:
+        """What the active process reports of its database; None if no process answers, and why."""
+        try:
+            async with self.reached(cluster) as client:
+                with trio.move_on_after(ANSWER_S):
+                    return (await client.status())["database"], ""
+            reason = f"no answer within {ANSWER_S:g} s"
+        except (Failure, QuorateError) as error:
+            reason = str(error)
+        return None, (
+            f"no active pod answers ({reason}); see the pods' logs, and check that no other cluster uses "
+            "the same schema"
+        )
 
     async def _described(self, cluster: Object) -> tuple[dict[str, Any] | None, str]:
         """The cluster's description of itself; None if no node answers, and why."""
@@ -84,7 +128,7 @@ class Clusters:
         self, cluster: Object, found: Object | None, replicas: int, waits_for: str, silence: str
     ) -> Outcome:
         """``silence``: why no node answers; empty if one does."""
-        wanted = cluster["spec"]["replicas"]
+        wanted = replicas_of(cluster["spec"])
         status = (found or {}).get("status") or {}
         ready = status.get("readyReplicas", 0)
         if silence:
@@ -100,7 +144,7 @@ class Clusters:
             scaling = Condition("Scaling", False, "AsWanted")
         labels = selector(cluster["metadata"]["name"])
         fields = {
-            "replicas": status.get("replicas", 0), "readyReplicas": ready,
+            "replicas": status.get("replicas", 0), "readyReplicas": ready, "wantedReplicas": wanted,
             "selector": ",".join(f"{key}={value}" for key, value in labels.items()),
         }
         return Outcome([condition, scaling], fields, SOON_S if is_scaling or not condition.holds else LOOK_S)

@@ -12,11 +12,17 @@ from typing import Final
 
 from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Object, path_of
+from quorate.ops.nodes.database import SCHEMA, VARIABLE
 
 GROUP: Final = "quorate.internal"
 VERSION: Final = f"{GROUP}/v1alpha1"
 PORTS: Final = {"client": 7400, "peer": 7500, "admin": 7600, "health": 7700}
 TLS_FOLDER: Final = "/etc/quorate/tls"
+SCHEMA_ANNOTATION: Final = f"{GROUP}/database-schema"
+"""Records where the data of a cluster on a database is. A cluster with volumes does not have it."""
+_DATABASE_FOLDER: Final = "/etc/quorate/database"
+_NAMES_CACHED_S: Final = 30
+"""How long the name servers of Kubernetes usually cache the addresses of a service."""
 _USER_ID: Final = 7400
 _BACKUP_S: Final = 43_200
 """After this time a backup is given up. One that hangs would hold up all later ones."""
@@ -70,6 +76,16 @@ def selector(name: str) -> dict[str, str]:
     return {"app.kubernetes.io/name": "quorate", "app.kubernetes.io/instance": name}
 
 
+def schema_of(spec: Object) -> str:
+    """The schema with the data of a ``Cluster`` resource; empty if the data is on volumes."""
+    return spec["database"].get("schema", SCHEMA) if spec.get("database") else ""
+
+
+def replicas_of(spec: Object) -> int:
+    """The number of pods that a ``Cluster`` resource wants."""
+    return int(spec.get("replicas", 2 if spec.get("database") else 3))
+
+
 def _labels(name: str) -> dict[str, str]:
     return {**selector(name), "app.kubernetes.io/managed-by": "quorate"}
 
@@ -87,14 +103,17 @@ class ClusterObjects:
         self._image: Final[str] = self._spec.get("image") or image
         self._home: Final = home or self.namespace
         self._secret: Final[str] = (self._spec.get("tls") or {}).get("secretName", "")
+        self._database: Final[Object] = self._spec.get("database") or {}
+        self._ports: Final = [port for port in PORTS if port != "peer" or not self._database]
 
     def all(self, replicas: int) -> Iterator[Object]:
         """All objects, with a stateful set of this size."""
         settings = self._settings()
-        yield settings
-        yield self._made("v1", "ConfigMap", f"{self.name}-founding")
+        yield self._with_schema(settings)
         yield self._made("v1", "ServiceAccount", automountServiceAccountToken=False)
-        yield from self._rights()
+        if not self._database:
+            yield self._made("v1", "ConfigMap", f"{self.name}-founding")
+            yield from self._rights()
         yield from self._services()
         yield self._made(
             "policy/v1", "PodDisruptionBudget",
@@ -102,7 +121,7 @@ class ClusterObjects:
         )
         yield self._network_policy()
         content = json.dumps(settings["data"]).encode()
-        yield self._stateful_set(replicas, hashlib.sha256(content).hexdigest())
+        yield self._with_schema(self._stateful_set(replicas, hashlib.sha256(content).hexdigest()))
 
     def _made(self, version: str, kind: str, name: str = "", **fields: object) -> Object:
         metadata = {
@@ -111,10 +130,14 @@ class ClusterObjects:
         }
         return {"apiVersion": version, "kind": kind, "metadata": metadata, **fields}
 
+    def _with_schema(self, one: Object) -> Object:
+        if self._database:
+            one["metadata"]["annotations"] = {SCHEMA_ANNOTATION: schema_of(self._spec)}
+        return one
+
     def _settings(self) -> Object:
-        lines = [f'{name} = "0.0.0.0:{PORTS[port]}"'
-                 for name, port in (("listen", "client"), ("peer", "peer"), ("admin", "admin"),
-                                    ("health", "health"))]
+        host = "[::]" if self._database else "0.0.0.0"  # `serve` takes the first for IPv4 and IPv6.
+        lines = [f'{"listen" if port == "client" else port} = "{host}:{PORTS[port]}"' for port in self._ports]
         if self._secret:
             files = ("cert", "tls.crt"), ("key", "tls.key"), ("ca", "ca.crt")
             lines += [f'tls-{name} = "{TLS_FOLDER}/{file}"' for name, file in files]
@@ -140,13 +163,17 @@ class ClusterObjects:
 
     def _services(self) -> Iterator[Object]:
         client, *others = (
-            {"name": port, "port": PORTS[port], "targetPort": port} for port in ("client", "peer", "admin")
+            {"name": port, "port": PORTS[port], "targetPort": port}
+            for port in self._ports if port != "health"
         )
-        yield self._made("v1", "Service", spec={"selector": selector(self.name), "ports": [client]})
-        nodes = self._made("v1", "Service", f"{self.name}-nodes", spec={
-            "clusterIP": "None", "publishNotReadyAddresses": True, "selector": selector(self.name),
-            "ports": [client, *others],
-        })
+        pods = {"selector": selector(self.name)}
+        headless = {**pods, "clusterIP": "None", "publishNotReadyAddresses": True}
+        # Standbys refuse clients, so clients need all addresses. These must outlast an outage of the
+        # database, during which no pod is ready.
+        yield self._made("v1", "Service", spec={**(headless if self._database else pods), "ports": [client]})
+        nodes = self._made(
+            "v1", "Service", f"{self.name}-nodes", spec={**headless, "ports": [client, *others]}
+        )
         nodes["metadata"]["labels"] = {**_labels(self.name), f"{GROUP}/nodes": "true"}
         yield nodes
 
@@ -160,7 +187,7 @@ class ClusterObjects:
         return self._made("networking.k8s.io/v1", "NetworkPolicy", spec={
             "podSelector": {"matchLabels": selector(self.name)}, "policyTypes": ["Ingress"],
             "ingress": [
-                {"from": nodes, "ports": [{"port": "client"}, {"port": "peer"}]},
+                {"from": nodes, "ports": [{"port": one} for one in ("client", "peer") if one in self._ports]},
                 {"from": clients, "ports": [{"port": "client"}]},
                 {"from": self._spec.get("clients") or everyone, "ports": [{"port": "client"}]},
                 {"from": self._spec.get("monitoring") or everyone, "ports": [{"port": "admin"}]},
@@ -183,11 +210,16 @@ class ClusterObjects:
         if restores:
             claim = {"claimName": self._spec["restore"]["claimName"]}
             volumes.append({"name": "restore", "persistentVolumeClaim": claim})
+        if self._database:
+            volumes.append({"name": "data", "emptyDir": {}})
+        if ca := self._database.get("ca"):
+            items = [{"key": ca.get("key", "ca.crt"), "path": "ca.crt"}]  # The secret may have the CA's key.
+            volumes.append({"name": "database", "secret": {"secretName": ca["secretName"], "items": items}})
         pod = {
-            "serviceAccountName": self.name, "automountServiceAccountToken": True,
-            "terminationGracePeriodSeconds": spec.get("stopSeconds", 3600), "securityContext": _POD_SECURITY,
-            "topologySpreadConstraints": spread, "volumes": volumes,
-            "containers": [self._container(restores=restores)],
+            "serviceAccountName": self.name, "automountServiceAccountToken": not self._database,
+            "terminationGracePeriodSeconds": _HANGING_S if self._database else spec.get("stopSeconds", 3600),
+            "securityContext": _POD_SECURITY, "topologySpreadConstraints": spread, "volumes": volumes,
+            "containers": [self._process() if self._database else self._node(restores=restores)],
             **{name: spec[name] for name in ("imagePullSecrets", "nodeSelector", "tolerations")
                if spec.get(name)},
         }
@@ -197,15 +229,61 @@ class ClusterObjects:
             "replicas": replicas, "serviceName": f"{self.name}-nodes", "podManagementPolicy": "Parallel",
             "minReadySeconds": 10, "selector": {"matchLabels": labels},
             "template": {"metadata": metadata, "spec": pod},
-            "volumeClaimTemplates": [data],
+            **({} if self._database else {"volumeClaimTemplates": [data]}),
         })
 
     def _restores(self, replicas: int) -> bool:
         """Whether the first node begins with a backup. Others could not mount its volume, and join later."""
         return replicas == 1 and bool(self._spec.get("restore"))
 
-    def _container(self, *, restores: bool) -> Object:
-        hosts = f"--hosts={{pod}}.{self.name}-nodes.{self.namespace}.svc"
+    def _node(self, *, restores: bool) -> Object:
+        """The container of a Raft node."""
+        hosts = f"--hosts={self._host('{pod}')}"
+        zone = {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}
+        founders = 3 if replicas_of(self._spec) >= 3 and not self._spec.get("restore") else 1
+        more = ["--restore=/restore"] if restores else []
+        container = self._container(
+            ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *more],
+            [{"name": "ZONE", "valueFrom": zone}],
+        )
+        container["lifecycle"] = {"preStop": {"exec": {"command": ["quorate", "kubernetes", "leave", hosts]}}}
+        if restores:
+            container["volumeMounts"].append({"name": "restore", "mountPath": "/restore"})
+        return container
+
+    def _process(self) -> Object:
+        """The container of a process on a database."""
+        database = self._database
+        flags = ("failover", "database-failover"), ("takeover", "takeover")
+        url = {"secretKeyRef": {"name": database["secretName"], "key": database.get("key", "url")}}
+        container = self._container(
+            [
+                "serve", "--config=/etc/quorate/quorate.toml", "--data=/var/lib/quorate/cache",
+                "--name=$(POD)", f"--advertise={self._host('$(POD)')}:{PORTS['client']}",
+                # Also the default: with an empty URL, `serve` would otherwise keep its data in the pod.
+                f"--database-schema={schema_of(self._spec)}",
+                *(f"--{flag}={database[name]}" for name, flag in flags if name in database),
+            ],
+            [
+                {"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+                {"name": VARIABLE, "valueFrom": url},
+            ],
+        )
+        # An update or a drain stops the next pod once this one is ready. Clients must find it by then.
+        container["readinessProbe"]["initialDelaySeconds"] = _NAMES_CACHED_S
+        if database.get("ca"):
+            container["env"] += [
+                {"name": "PGSSLMODE", "value": "verify-full"},
+                {"name": "PGSSLROOTCERT", "value": f"{_DATABASE_FOLDER}/ca.crt"},
+            ]
+            mount = {"name": "database", "mountPath": _DATABASE_FOLDER, "readOnly": True}
+            container["volumeMounts"].append(mount)
+        return container
+
+    def _host(self, pod: str) -> str:
+        return f"{pod}.{self.name}-nodes.{self.namespace}.svc"
+
+    def _container(self, arguments: list[str], variables: list[Object]) -> Object:
         mounts: list[Object] = [
             {"name": "data", "mountPath": "/var/lib/quorate"},
             {"name": "settings", "mountPath": "/etc/quorate/quorate.toml", "subPath": "quorate.toml",
@@ -213,16 +291,10 @@ class ClusterObjects:
         ]
         if self._secret:
             mounts.append(_TLS_MOUNT)
-        if restores:
-            mounts.append({"name": "restore", "mountPath": "/restore"})
-        zone = {"fieldRef": {"fieldPath": "metadata.labels['topology.kubernetes.io/zone']"}}
-        founders = 3 if self._spec["replicas"] >= 3 and not self._spec.get("restore") else 1
-        more = ["--restore=/restore"] if restores else []
         return {
             "name": "node", "image": self._image, "imagePullPolicy": "IfNotPresent",
-            "args": ["kubernetes", "node", hosts, f"--founders={founders}", "--zone=$(ZONE)", *more],
-            "env": [*self._environment(), {"name": "ZONE", "valueFrom": zone}],
-            "ports": [{"name": name, "containerPort": port} for name, port in PORTS.items()],
+            "args": arguments, "env": [*self._environment(), *variables],
+            "ports": [{"name": name, "containerPort": PORTS[name]} for name in self._ports],
             "startupProbe": _probe(
                 "/livez", periodSeconds=5, failureThreshold=240, terminationGracePeriodSeconds=_HANGING_S
             ),
@@ -231,7 +303,6 @@ class ClusterObjects:
                 terminationGracePeriodSeconds=_HANGING_S,
             ),
             "readinessProbe": _probe("/readyz", periodSeconds=5, timeoutSeconds=5, failureThreshold=2),
-            "lifecycle": {"preStop": {"exec": {"command": ["quorate", "kubernetes", "leave", hosts]}}},
             "resources": self._spec.get("resources") or {
                 "requests": {"cpu": "500m", "memory": "512Mi"}, "limits": {"memory": "2Gi"},
             },

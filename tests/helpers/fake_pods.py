@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -134,7 +136,11 @@ class Pods:
             for ordinal in [one for one in list(self.running) if one >= wanted and one not in self.leaving]:
                 self.leaving[ordinal] = threading.Thread(target=self._stop, args=(ordinal,))
                 self.leaving[ordinal].start()
+            self._update(found)
             self._report(found)
+
+    def _update(self, found: dict[str, Any]) -> None:
+        """These pods do not follow the template."""
 
     def _start(self, ordinal: int) -> None:
         with self._lock, (self.folder / f"{ordinal}.log").open("ab") as log:
@@ -170,3 +176,86 @@ class Pods:
         }
         if found.get("status") != status:
             self.api.set_status(path("statefulsets", self.name), status)
+
+
+class TemplatePods(Pods):
+    """Pods without volume claims, which run what the stateful set's template says, and follow its changes.
+    Only paths and addresses differ from a real pod's."""
+
+    def __init__(self, api: FakeKubernetes, name: str, folder: Path) -> None:
+        super().__init__(api, name, folder)
+        self.templates: dict[int, dict[str, Any]] = {}
+        """What each pod was started with."""
+
+    def container(self, pod: dict[str, Any], ordinal: int) -> tuple[list[str], dict[str, str]]:
+        """Creates the volumes of a pod anew. Returns its command and its environment."""
+        [container] = pod["containers"]
+        root = self.volume(ordinal)
+        shutil.rmtree(root, ignore_errors=True)
+
+        def here(text: str) -> str:
+            text = re.sub(r"/(etc/quorate|var/lib/quorate|backups)\b", lambda one: f"{root}{one[0]}", text)
+            own = f"{self.name}-{ordinal}.{self.name}-nodes.{NAMESPACE}.svc"
+            text = text.replace(own, self.host(ordinal))
+            service = ",".join(f"{self.host(one)}:7400" for one in sorted({0, *self.running}))
+            text = text.replace(f"{self.name}.{NAMESPACE}.svc:7400", service)
+            return text.replace("[::]", self.host(ordinal))
+
+        volumes = {one["name"]: one for one in pod["volumes"]}
+        for mount in container["volumeMounts"]:
+            target = Path(here(mount["mountPath"]))
+            folder = target.parent if "subPath" in mount else target
+            folder.mkdir(parents=True, exist_ok=True)
+            for name, text in self._files(volumes[mount["name"]]).items():
+                (folder / name).touch(0o600)
+                (folder / name).write_text(here(text))
+        variables = {one["name"]: here(self._value(one, ordinal)) for one in container["env"]}
+        words = [re.sub(r"\$\((\w+)\)", lambda one: variables[one[1]], word) for word in container["args"]]
+        return [*COMMAND, *map(here, words)], environment(**variables)
+
+    def _secret(self, name: str) -> dict[str, str]:
+        data = self.api.get(path("secrets", name, "api/v1"))["data"]
+        return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+    def _files(self, volume: dict[str, Any]) -> dict[str, str]:
+        if "configMap" in volume:
+            return dict(self.api.get(path("configmaps", volume["configMap"]["name"], "api/v1"))["data"])
+        if "secret" not in volume:
+            return {}
+        data = self._secret(volume["secret"]["secretName"])
+        return {one["path"]: data[one["key"]] for one in volume["secret"].get("items", ())} or data
+
+    def _value(self, variable: dict[str, Any], ordinal: int) -> str:
+        source = variable.get("valueFrom")
+        if source is None:
+            return str(variable["value"])
+        if "secretKeyRef" in source:
+            return self._secret(source["secretKeyRef"]["name"])[source["secretKeyRef"]["key"]]
+        assert source == {"fieldRef": {"fieldPath": "metadata.name"}}
+        return f"{self.name}-{ordinal}"
+
+    def _start(self, ordinal: int) -> None:
+        template = self.api.get(path("statefulsets", self.name))["spec"]["template"]
+        command, variables = self.container(template["spec"], ordinal)
+        with (self.folder / f"{ordinal}.log").open("ab") as log:
+            self.running[ordinal] = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=variables
+            )
+        self.templates[ordinal] = template
+
+    def _stop(self, ordinal: int) -> None:
+        self.running[ordinal].terminate()
+        self.running[ordinal].wait()
+        del self.running[ordinal], self.leaving[ordinal]
+
+    def _update(self, found: dict[str, Any]) -> None:
+        """Stops the highest pod of another template, once those above it are ready."""
+        for ordinal in reversed(range(found["spec"]["replicas"])):
+            if ordinal in self.leaving or ordinal not in self.running:
+                return
+            if self.templates[ordinal] != found["spec"]["template"]:
+                self.leaving[ordinal] = threading.Thread(target=self._stop, args=(ordinal,))
+                self.leaving[ordinal].start()
+                return
+            if not self.is_ready(ordinal):
+                return

@@ -6,6 +6,7 @@ Run it as root on Linux: ``python -m tests.kubernetes``. See docs/testing.md for
 from __future__ import annotations
 
 import argparse
+import contextlib
 import json
 import shutil
 import signal
@@ -15,12 +16,14 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from quorate.bench.postgres.server import MISSING, OWNER, Postgres, programs
 from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.devprocess import ROOT
 from tests.kubernetes.kubelet import Computer
-from tests.kubernetes.servers import PROGRAMS, Servers, alone
+from tests.kubernetes.servers import ADDRESS, PROGRAMS, Servers, alone
 
 CHARTS = ROOT / "ops" / "deploy" / "helm"
+ON_DATABASE = "--set", "database.secretName=shop-db"
 KINDS = (
     "statefulsets,deployments,cronjobs,configmaps,services,serviceaccounts,persistentvolumeclaims,"
     "poddisruptionbudgets,networkpolicies,roles,rolebindings,clusters,primitives,backups"
@@ -44,9 +47,9 @@ class Trial:
     def did(self, what: str) -> None:
         print(f"{time.monotonic() - self._began:5.0f} s  {what}", flush=True)
 
-    def helm(self, action: str, space: str, name: str, chart: Path, *more: str) -> None:
+    def helm(self, action: str, space: str, name: str, chart: Path, *more: str, fails: bool = False) -> str:
         options = ["--set", "image.repository=quorate", "--set", "tls.secretName=shop-tls", *more]
-        self.servers.run("helm", "-n", space, action, name, str(chart), *options)
+        return self.servers.run("helm", "-n", space, action, name, str(chart), *options, fails=fails)
 
     def versions(self) -> dict[str, str]:
         """The version of each object that the controller or a chart has made."""
@@ -119,6 +122,55 @@ class Trial:
         until(lambda: not self.kubectl(*nodes).strip(), "all nodes have stopped")
         self.did("both clusters are removed")
 
+    # --- On a database --------------------------------------------------------------------------------------
+
+    def refuse_a_database(self) -> None:
+        """While clusters with volumes run."""
+        said = self.helm("upgrade", "prod", "shop", CHARTS / "quorate", *ON_DATABASE, fails=True)
+        assert "the cluster's data is on volumes" in said, said
+        self.refused({"database": {"secretName": "shop-db"}}, "cannot change between volumes and a database")
+        self.did("neither cluster changes to a database")
+
+    def refused(self, spec: dict[str, object], reason: str) -> None:
+        patch = "patch", "cluster", "shop", "--type=merge", "-p", json.dumps({"spec": spec})
+        said = self.servers.run("kubectl", "-n", "team", *patch, fails=True)
+        assert reason in said, said
+
+    def install_on_database(self, server: Postgres) -> None:
+        """After :meth:`remove`, which leaves the volumes."""
+        with (server.data / "pg_hba.conf").open("a") as rules:
+            rules.write(f"host {OWNER} {OWNER} samenet scram-sha-256\n")
+        server.sql("SELECT pg_reload_conf()")
+        url = server.url.replace("127.0.0.1", ADDRESS)
+        for space in ("prod", "team"):
+            self.kubectl("-n", space, "create", "secret", "generic", "shop-db", f"--from-literal=url={url}")
+        said = self.helm("install", "prod", "shop", CHARTS / "quorate", *ON_DATABASE, fails=True)
+        assert "delete the claim data-shop-0" in said, said
+        page = (ROOT / "docs" / "deployment.md").read_text().partition("### Kubernetes on PostgreSQL")[2]
+        self.kubectl("-n", "team", "apply", "-f", "-", given=page.split("```yaml\n")[1].partition("```")[0])
+        until(lambda: "data-shop-0" in self.kubectl("-n", "team", "describe", "cluster"), "it is refused")
+        for space in ("prod", "team"):
+            self.kubectl("-n", space, "delete", "pvc", "--all", "--timeout=60s")
+        self.helm("install", "prod", "shop", CHARTS / "quorate", *ON_DATABASE)
+        self.kubectl("-n", "prod", "rollout", "status", "statefulset", "shop", "--timeout=240s")
+        until(lambda: self.has(2), "the controller's cluster is ready")
+        assert not self.kubectl("get", "pvc", "-A", "-o", "name").strip()
+        self.did("once the volumes were gone, both clusters started on a database")
+
+    def change_on_database(self) -> None:
+        for values in ((), (*ON_DATABASE, "--set", "database.schema=other")):
+            said = self.helm("upgrade", "prod", "shop", CHARTS / "quorate", *values, fails=True)
+            assert "the cluster's data is in the schema quorate" in said, said
+        self.refused({"database": None}, "cannot change between volumes and a database")
+        self.refused({"database": {"schema": "other"}}, "the schema cannot change")
+        self.refused({"stopSeconds": 60}, "stopSeconds does not apply")
+        self.refused({"settings": {"leaders": "spread"}}, "settings.leaders does not apply")
+        self.helm("upgrade", "prod", "shop", CHARTS / "quorate", *ON_DATABASE, "--set", "image.tag=next")
+        self.kubectl("-n", "team", "scale", "cluster", "shop", "--replicas=3")
+        self.kubectl("-n", "prod", "rollout", "status", "statefulset", "shop", "--timeout=240s")
+        until(lambda: self.has(3), "the cluster has a second standby")
+        self.did("both stay with their data; one is upgraded, and the other has grown")
+
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m tests.kubernetes", description=__doc__)
@@ -128,6 +180,8 @@ def main() -> None:
     missing = [name for name in PROGRAMS if shutil.which(name) is None]
     if missing:
         sys.exit(f"{', '.join(missing)} not found in PATH; docs/testing.md tells how to install them")
+    if programs() is None:
+        sys.exit(MISSING)
     alone("tests.kubernetes")
     folder = Path(tempfile.mkdtemp(prefix="quorate-kubernetes-"))
     print(f"logs and data are in {folder} until all has succeeded", flush=True)
@@ -137,7 +191,13 @@ def main() -> None:
         trial.rest()
         trial.restart()
         trial.upgrade()
+        trial.refuse_a_database()
         trial.remove()
+        with contextlib.closing(Postgres(5432, {"listen_addresses": f"127.0.0.1,{ADDRESS}"})) as server:
+            trial.install_on_database(server)
+            trial.rest()
+            trial.change_on_database()
+            trial.remove()
     shutil.rmtree(folder)
 
 

@@ -96,17 +96,22 @@ class Pod:
     def _environment(self) -> dict[str, str]:
         found = {
             "PATH": f"{sys.prefix}/bin:/usr/bin", "PYTHONDONTWRITEBYTECODE": "1",
+            "RESOLV_MULTI": "on",  # A name in the file of hosts may have several addresses.
             "KUBERNETES_SERVICE_HOST": ADDRESS, "KUBERNETES_SERVICE_PORT": str(PORT),
         }
         for one in self.container.get("env", ()):
-            value = one.get("value", "")
-            if "valueFrom" in one:
-                path = one["valueFrom"]["fieldRef"]["fieldPath"]
-                label = re.fullmatch(r"metadata\.labels\['(.+)'\]", path)
-                assert label is not None, path
-                value = self.pod["metadata"]["labels"].get(label[1], "")
-            found[one["name"]] = value
+            found[one["name"]] = self._value(one["valueFrom"]) if "valueFrom" in one else one.get("value", "")
         return found
+
+    def _value(self, source: Object) -> str:
+        if secret := source.get("secretKeyRef"):
+            return self._content({"secret": {"secretName": secret["name"]}})[secret["key"]].decode()
+        path = source["fieldRef"]["fieldPath"]
+        if path == "metadata.name":
+            return str(self.name)
+        label = re.fullmatch(r"metadata\.labels\['(.+)'\]", path)
+        assert label is not None, path
+        return str(self.pod["metadata"]["labels"].get(label[1], ""))
 
     def _volume(self, volume: Object) -> Path:
         """Fills the folder of a volume."""
@@ -192,6 +197,7 @@ class Pod:
         ports = {one["name"]: one["containerPort"] for one in self.container["ports"]}
         get, failures = probe["httpGet"], 0
         url = f"http://{self.address}:{ports.get(get['port'], get['port'])}{get['path']}"
+        time.sleep(probe.get("initialDelaySeconds", 0))
         while self.ending is None:
             try:
                 with urllib.request.urlopen(url, timeout=probe["timeoutSeconds"]):

@@ -84,14 +84,14 @@ class Servers:
             for name in reversed(list(self.running)):
                 self.stop(name, signal.SIGKILL)
 
-    def run(self, *command: str, given: str | None = None) -> str:
+    def run(self, *command: str, given: str | None = None, fails: bool = False) -> str:
         """Runs a command, with kubectl's settings. Returns what it prints, warnings included."""
         homes = {f"HELM_{kind}_HOME": str(self.folder) for kind in ("CONFIG", "CACHE", "DATA")}
         done = subprocess.run(
             command, env={**os.environ, **homes, "KUBECONFIG": str(self.config)}, input=given, text=True,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False,
         )
-        assert done.returncode == 0, f"{' '.join(command)}: {done.stdout}"
+        assert (done.returncode != 0) == fails, f"{' '.join(command)}: {done.stdout}"
         return done.stdout
 
     # --- The programs ---------------------------------------------------------------------------------------

@@ -18,7 +18,8 @@ import yaml
 
 from quorate.ops.cli.app import build
 from quorate.ops.cli.program import Command
-from quorate.ops.kubernetes.objects import VERSION, ClusterObjects
+from quorate.ops.kubernetes.objects import VERSION, ClusterObjects, replicas_of
+from quorate.ops.kubernetes.on_database import misfit
 from quorate.ops.nodes.config import Options, settings
 from quorate.ops.nodes.config_file import read_file
 
@@ -35,6 +36,7 @@ needs_helm = pytest.mark.skipif(
 IGNORED = {"annotations", "labels", "namespace", "ownerReferences"}
 """What the chart and the controller write differently, or only one of them."""
 SECURED = {"tls": {"secretName": "certificates"}}
+ON_DATABASE = {**SECURED, "database": {"secretName": "shop-db"}}
 SETS: dict[str, Object] = {
     "plaintext": {"allowPlaintext": True},
     "secured": SECURED,
@@ -50,6 +52,22 @@ SETS: dict[str, Object] = {
         "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "db", "operator": "Exists"}],
         "networkPolicy": {"clients": [{"namespaceSelector": {}}]},
     },
+    "database": ON_DATABASE,
+    "full database": {
+        "allowPlaintext": True, "replicas": 1, "settings": {"groups": 4}, "backup": {"schedule": "@daily"},
+        "database": {
+            "secretName": "1", "key": "uri", "schema": "2026", "failover": "lossless", "takeover": "1500ms",
+            "ca": {"secretName": "db-ca", "key": "bundle.pem"},
+        },
+    },
+}
+OF_BOTH = [name for name in SETS if name != "issued"]
+"""Those that the controller offers, too."""
+MISFITS: dict[str, Object] = {
+    "storage": {"storage": {"size": "100Gi"}}, "stopSeconds": {"stopSeconds": 60},
+    "restore": {"replicas": 1, "restore": {"claimName": "old-backup"}},
+    "settings.replicas": {"settings": {"replicas": 3}},
+    "settings.leaders": {"settings": {"leaders": "spread"}},
 }
 
 
@@ -77,7 +95,7 @@ def check(objects: list[Object], *unknown: str) -> None:
 
 def cluster(values: Object) -> Object:
     """The resource that asks for the same as the chart's ``values``."""
-    spec = {"replicas": 3, **values}
+    spec = dict(values)
     spec.update(spec.pop("networkPolicy", {}))
     metadata = {"name": "shop", "namespace": "prod", "uid": "1"}
     return {"apiVersion": VERSION, "kind": "Cluster", "metadata": metadata, "spec": spec}
@@ -87,20 +105,16 @@ def made(values: Object) -> list[Object]:
     found = ClusterObjects(cluster(values), "quorate:0.1.0")
     backup = values.get("backup")
     if backup is None:
-        return list(found.all(found_replicas(values)))
+        return list(found.all(replicas_of(values)))
     metadata = {"name": "shop", "namespace": "prod", "uid": "2"}
     resource = {"apiVersion": VERSION, "kind": "Backup", "metadata": metadata, "spec": backup}
-    return [*found.all(found_replicas(values)), *found.backup(resource)]
-
-
-def found_replicas(values: Object) -> int:
-    return int(values.get("replicas", 3))
+    return [*found.all(replicas_of(values)), *found.backup(resource)]
 
 
 # --- Without helm -------------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("name", ["plaintext", "secured", "restored", "full"])
+@pytest.mark.parametrize("name", OF_BOTH)
 def test_the_controller_makes_objects_that_kubernetes_accepts(name: str) -> None:
     check(made(SETS[name]))
 
@@ -133,6 +147,59 @@ def test_a_pod_that_hangs_is_killed_soon_and_one_that_leaves_has_time() -> None:
         assert container[probe]["terminationGracePeriodSeconds"] <= 60
     assert "terminationGracePeriodSeconds" not in container["readinessProbe"]  # Kubernetes would refuse it.
     assert pod["terminationGracePeriodSeconds"] >= 3600
+
+
+def test_pods_on_a_database_have_no_claims_no_peers_and_no_rights() -> None:
+    found = {(one["kind"], one["metadata"]["name"]): one for one in made(ON_DATABASE)}
+    assert not {"Role", "RoleBinding", "PersistentVolumeClaim"} & {kind for kind, _ in found}
+    assert not re.search("peer|7500|founding|Claim|preStop", json.dumps(list(found.values())))
+    stateful_set = found["StatefulSet", "shop"]["spec"]
+    assert stateful_set["replicas"] == 2
+    assert stateful_set["template"]["spec"]["automountServiceAccountToken"] is False
+    assert {"name": "data", "emptyDir": {}} in stateful_set["template"]["spec"]["volumes"]
+
+
+def test_the_name_of_a_cluster_on_a_database_stands_for_all_pods_ready_or_not() -> None:
+    services = {one["metadata"]["name"]: one["spec"] for one in made(ON_DATABASE) if one["kind"] == "Service"}
+    assert (services["shop"]["clusterIP"], services["shop"]["publishNotReadyAddresses"]) == ("None", True)
+
+
+def test_the_secret_with_the_url_reaches_only_the_variable_of_the_nodes() -> None:
+    objects = made({**ON_DATABASE, "backup": {"schedule": "@daily"}})
+    assert json.dumps(objects).count("shop-db") == 1
+    [pod] = [one["spec"]["template"]["spec"] for one in objects if one["kind"] == "StatefulSet"]
+    source = {"secretKeyRef": {"name": "shop-db", "key": "url"}}
+    assert {"name": "QUORATE_DATABASE", "valueFrom": source} in pod["containers"][0]["env"]
+
+
+@pytest.mark.parametrize("name", ["database", "full database"])
+def test_a_pod_on_a_database_has_arguments_that_serve_accepts(name: str) -> None:
+    [pod] = [one["spec"]["template"]["spec"] for one in made(SETS[name]) if one["kind"] == "StatefulSet"]
+    words = [word.replace("$(POD)", "shop-0") for word in pod["containers"][0]["args"]]
+    command, _, rest = build().find(words)
+    assert isinstance(command, Command)
+    _, named = command.bind(rest)
+    given = SETS[name]["database"]
+    assert named["database_schema"] == given.get("schema", "quorate")
+    assert named.get("database_failover") == given.get("failover")
+    assert named.get("takeover") == given.get("takeover")
+
+
+def test_scaling_a_cluster_on_a_database_changes_only_the_count() -> None:
+    one, five = made({**ON_DATABASE, "replicas": 1}), made({**ON_DATABASE, "replicas": 5})
+    one[-1]["spec"]["replicas"] = 5
+    assert one == five
+
+
+@pytest.mark.parametrize("name", MISFITS)
+def test_the_definition_and_the_controller_refuse_what_does_not_apply_to_a_database(name: str) -> None:
+    reason = misfit({**ON_DATABASE, **MISFITS[name]})
+    assert reason.startswith(f"{name} does not apply")
+    assert not misfit({**SECURED, **MISFITS[name]})
+    definition = yaml.safe_load((CHARTS / "quorate-controller" / "crds" / "clusters.yaml").read_text())
+    spec = definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
+    rules = {one["message"]: one["rule"] for one in spec["x-kubernetes-validations"]}
+    assert rules[reason.removesuffix(": leave it out")].endswith(f"!has(self.{name})")
 
 
 def test_a_backup_that_fails_keeps_its_log_and_one_that_hangs_ends() -> None:
@@ -194,7 +261,7 @@ def unknown_fields(schema: Object, path: str = "") -> Iterator[str]:
     properties = schema.get("properties", {})
     known = {f"__{name}__" if name in RESERVED else name for name in properties}
     for one in schema.get("x-kubernetes-validations", ()):
-        named = re.findall(r"[sS]elf\.(\w+)", one["rule"])
+        named = re.findall(r"[sS]elf\.(\w+)\b(?!\()", one["rule"])
         yield from (f"{path}.{name}" for name in named if name not in known)
     for name, part in properties.items():
         yield from unknown_fields(part, f"{path}.{name}")
@@ -250,7 +317,7 @@ def comparable(objects: list[Object]) -> dict[tuple[str, str], Object]:
 
 
 @needs_helm
-@pytest.mark.parametrize("name", ["plaintext", "secured", "restored", "full"])
+@pytest.mark.parametrize("name", OF_BOTH)
 def test_the_chart_and_the_controller_make_the_same_cluster(name: str) -> None:
     chart, controller = comparable(render(SETS[name])), comparable(made(SETS[name]))
     assert set(chart) == set(controller)
@@ -268,6 +335,12 @@ def test_the_chart_and_the_controller_make_the_same_cluster(name: str) -> None:
         ({**SECURED, "replica": 5}, "replica"),
         ({**SECURED, "settings": {"group": 5}}, "group"),
         ({**SECURED, "storage": {"size": "lots"}}, "size"),
+        *(({**ON_DATABASE, **more}, misfit({**ON_DATABASE, **more})) for more in MISFITS.values()),
+        ({**SECURED, "database": {"schema": "shop"}}, "database.schema needs database.secretName"),
+        ({**SECURED, "database": {"url": "postgresql://db/app"}}, "url"),
+        ({**SECURED, "database": {"secretName": "x", "schema": "pg_shop"}}, "reserves names"),
+        ({**SECURED, "database": {"secretName": "x", "takeover": "500ms"}}, "takeover"),
+        ({**SECURED, "database": {"secretName": "x", "ca": {"key": "ca.pem"}}}, "secretName"),
     ],
 )
 def test_the_chart_refuses_mistakes_with_the_reason(values: Object, reason: str) -> None:

@@ -1,8 +1,8 @@
 # docs/deployment.md explains how to install, scale, upgrade, back up and restore a cluster.
 
 # Nodes. The first three found the cluster, and later ones join it. A node that is no longer wanted hands its data to
-# the others before its pod stops.
-replicas: 3
+# the others before its pod stops. With a database: the active pod and its standbys. Default: 3, or 2 with a database.
+replicas: null
 
 image:
   repository: quorate
@@ -19,6 +19,21 @@ tls:
   issuer: {}
 # Or no encryption at all.
 allowPlaintext: false
+
+# Keeps the data in PostgreSQL. The pods then claim no volumes, and storage, stopSeconds and restore do not apply.
+database:
+  # A secret with the database's URL.
+  secretName: ""
+  # The key of the URL in that secret. Default: url.
+  key: ""
+  # Each cluster needs its own, and it cannot change. Default: quorate.
+  schema: ""
+  # "lossless" declares that the database's replication is synchronous. Default: checked.
+  failover: ""
+  # A standby takes over when the active pod was silent for this time. Default: 2s, at least 1s.
+  takeover: ""
+  # The CA of the database's certificate, which the pods then verify: {secretName: db-ca, key: ca.crt}.
+  ca: {}
 
 storage:
   size: 10Gi

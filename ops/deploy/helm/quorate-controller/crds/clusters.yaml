@@ -17,10 +17,11 @@ spec:
           statusReplicasPath: .status.replicas
           labelSelectorPath: .status.selector
       additionalPrinterColumns:
-        - {name: Nodes, type: integer, jsonPath: .spec.replicas}
+        - {name: Nodes, type: integer, jsonPath: .status.wantedReplicas}
         - {name: Serving, type: integer, jsonPath: .status.readyReplicas}
         - {name: Ready, type: string, jsonPath: '.status.conditions[?(@.type=="Ready")].status'}
         - {name: Scaling, type: string, jsonPath: '.status.conditions[?(@.type=="Scaling")].message'}
+        - {name: Active, type: string, jsonPath: .status.active, priority: 1}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
       schema:
         openAPIV3Schema:
@@ -42,15 +43,33 @@ spec:
                 - rule: >-
                     has(self.storage) == has(oldSelf.storage) && (!has(self.storage) || self.storage == oldSelf.storage)
                   message: the storage of a cluster cannot change; enlarge its volume claims instead
+                - rule: has(self.database) == has(oldSelf.database)
+                  message: >-
+                    a cluster cannot change between volumes and a database, since it would begin empty; move the data
+                    to a new cluster with `quorate snapshot save` and `quorate snapshot restore`
+                - rule: "!has(self.database) || !has(self.storage)"
+                  message: storage does not apply to a cluster on a database, since its pods claim no volumes
+                - rule: "!has(self.database) || !has(self.stopSeconds)"
+                  message: stopSeconds does not apply to a cluster on a database, since its pods have no data to move
+                - rule: "!has(self.database) || !has(self.restore)"
+                  message: >-
+                    restore does not apply to a cluster on a database, since `quorate snapshot restore --database`
+                    fills the database before the cluster starts
+                - rule: "!has(self.database) || !has(self.settings) || !has(self.settings.replicas)"
+                  message: >-
+                    settings.replicas does not apply to a cluster on a database, since the database keeps the only copy
+                - rule: "!has(self.database) || !has(self.settings) || !has(self.settings.leaders)"
+                  message: >-
+                    settings.leaders does not apply to a cluster on a database, since one process leads all groups
               properties:
                 replicas:
                   description: >-
-                    Nodes. The first three found the cluster. Later, one at a time joins or leaves, while the cluster
-                    is healthy.
+                    Nodes, by default 3. The first three found the cluster. Later, one at a time joins or leaves, while
+                    the cluster is healthy. With a database: the active pod and its standbys, by default 2.
+                    An autoscaler needs this field to be set.
                   type: integer
                   minimum: 1
                   maximum: 64
-                  default: 3
                 image:
                   description: The container image. By default that of the controller.
                   type: string
@@ -71,6 +90,52 @@ spec:
                 allowPlaintext:
                   description: Whether connections may be unencrypted.
                   type: boolean
+                database:
+                  description: Keeps the data in PostgreSQL. The pods then claim no volumes.
+                  type: object
+                  required: [secretName]
+                  properties:
+                    secretName:
+                      description: A secret with the database's URL. Only the pods read it.
+                      type: string
+                      minLength: 1
+                    key:
+                      description: The key of the URL in the secret. By default "url".
+                      type: string
+                      minLength: 1
+                    schema:
+                      description: The cluster's schema in the database. Each cluster needs its own.
+                      type: string
+                      default: quorate
+                      maxLength: 63
+                      pattern: '^[a-z0-9_][a-z0-9_-]*$'
+                      x-kubernetes-validations:
+                        - rule: "!self.startsWith('pg_')"
+                          message: PostgreSQL reserves names that begin with pg_
+                        - rule: self == oldSelf
+                          message: >-
+                            the schema cannot change, since the cluster would begin empty; move the data to a new
+                            cluster with `quorate snapshot save` and `quorate snapshot restore`
+                    failover:
+                      description: >-
+                        "lossless" declares that the database's replication is synchronous. By default "checked".
+                      type: string
+                      enum: [checked, lossless]
+                    takeover:
+                      description: >-
+                        A standby takes over when the active pod was silent for this time. By default 2s, at least 1s.
+                      type: string
+                      pattern: '^([1-9][0-9]*(\.[0-9]+)?[sm]|[1-9][0-9]{3,}ms)$'
+                    ca:
+                      description: The CA of the database's certificate. The pods then verify that certificate.
+                      type: object
+                      required: [secretName]
+                      properties:
+                        secretName: {type: string, minLength: 1}
+                        key:
+                          description: The key of the CA's certificate in the secret. By default "ca.crt".
+                          type: string
+                          minLength: 1
                 storage:
                   type: object
                   properties:
@@ -111,10 +176,9 @@ spec:
                       type: string
                       minLength: 1
                 stopSeconds:
-                  description: How long a node that leaves for good may take to move its data.
+                  description: How long a node that leaves for good may take to move its data. By default 3600.
                   type: integer
                   minimum: 30
-                  default: 3600
                 nodeSelector:
                   type: object
                   additionalProperties: {type: string}
@@ -141,6 +205,14 @@ spec:
                 observedGeneration: {type: integer}
                 replicas: {type: integer}
                 readyReplicas: {type: integer}
+                wantedReplicas: {type: integer}
+                active:
+                  description: With a database, the pod that serves. Empty if none answers.
+                  type: string
+                standbys:
+                  description: With a database, the pods that could take over.
+                  type: array
+                  items: {type: string}
                 selector: {type: string}
                 conditions:
                   type: array

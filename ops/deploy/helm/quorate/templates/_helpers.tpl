@@ -19,9 +19,18 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- if .Values.tls.secretName }}{{ .Values.tls.secretName }}{{ else if .Values.tls.issuer }}{{ .Release.Name }}-tls{{ end }}
 {{- end }}
 
+{{- /* The schema with the cluster's data; empty if the data is on volumes. */ -}}
+{{- define "quorate.schema" -}}
+{{- if (.Values.database).secretName }}{{ .Values.database.schema | default "quorate" }}{{ end }}
+{{- end }}
+
+{{- define "quorate.replicas" -}}
+{{- if not (kindIs "invalid" .Values.replicas) }}{{ int .Values.replicas }}{{ else if include "quorate.schema" . }}2{{ else }}3{{ end }}
+{{- end }}
+
 {{- /* The nodes that found the cluster. It does not change when a larger cluster is scaled, so no pod restarts. */ -}}
 {{- define "quorate.founders" -}}
-{{- if ge (int .Values.replicas) 3 }}3{{ else }}1{{ end }}
+{{- if ge (int (include "quorate.replicas" .)) 3 }}3{{ else }}1{{ end }}
 {{- end }}
 
 {{- define "quorate.hosts" -}}
@@ -65,6 +74,8 @@ seccompProfile: {type: RuntimeDefault}
 {{- if not (or (include "quorate.secret" .) .Values.allowPlaintext) }}
 {{- fail "traffic would not be encrypted: set tls.secretName or tls.issuer.name, or allow it with allowPlaintext=true" }}
 {{- end }}
+{{- include "quorate.checkDatabase" . }}
+{{- include "quorate.checkPlace" . }}
 {{- if and (.Values.restore).claimName (ne (int .Values.replicas) 1) }}
 {{- fail "restore.claimName needs replicas=1: one node restores the backup, and others join it when you scale up" }}
 {{- end }}

@@ -4,6 +4,7 @@ metadata:
   name: {{ .Release.Name }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
 automountServiceAccountToken: false
+{{- if not (include "quorate.schema" .) }}
 ---
 # A node asks whether its pod comes back, and whether its cluster exists.
 apiVersion: rbac.authorization.k8s.io/v1
@@ -34,3 +35,4 @@ subjects:
   - kind: ServiceAccount
     name: {{ .Release.Name }}
     namespace: {{ .Release.Namespace }}
+{{- end }}

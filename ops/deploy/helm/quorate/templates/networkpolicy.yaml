@@ -15,7 +15,9 @@ spec:
             matchLabels: {{- include "quorate.selector" . | nindent 14 }}
       ports:
         - {port: client}
+        {{- if not (include "quorate.schema" .) }}
         - {port: peer}
+        {{- end }}
     # Backups and the controller.
     - from:
         - podSelector:

@@ -5,6 +5,12 @@ metadata:
   name: {{ .Release.Name }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
 spec:
+  {{- if include "quorate.schema" . }}
+  # Standbys refuse clients, so clients need all addresses. These must outlast an outage of the database, during which
+  # no pod is ready.
+  clusterIP: None
+  publishNotReadyAddresses: true
+  {{- end }}
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 7400, targetPort: client}
@@ -23,5 +29,7 @@ spec:
   selector: {{- include "quorate.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 7400, targetPort: client}
+    {{- if not (include "quorate.schema" .) }}
     - {name: peer, port: 7500, targetPort: peer}
+    {{- end }}
     - {name: admin, port: 7600, targetPort: admin}

@@ -1,10 +1,15 @@
+{{- $schema := include "quorate.schema" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ .Release.Name }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
+  {{- with include "quorate.schema" . }}
+  annotations:
+    quorate.internal/database-schema: {{ quote . }}
+  {{- end }}
 spec:
-  replicas: {{ int .Values.replicas }}
+  replicas: {{ include "quorate.replicas" . }}
   serviceName: {{ .Release.Name }}-nodes
   # The founding nodes need each other to become ready. Updates still restart one pod after the other.
   podManagementPolicy: Parallel
@@ -18,11 +23,11 @@ spec:
         quorate.internal/settings: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum }}
     spec:
       serviceAccountName: {{ .Release.Name }}
-      automountServiceAccountToken: true
+      automountServiceAccountToken: {{ empty $schema }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
       {{- end }}
-      terminationGracePeriodSeconds: {{ int .Values.stopSeconds }}
+      terminationGracePeriodSeconds: {{ if $schema }}30{{ else }}{{ int .Values.stopSeconds }}{{ end }}
       securityContext: {{- include "quorate.podSecurityContext" . | nindent 8 }}
       topologySpreadConstraints:
         {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
@@ -42,6 +47,36 @@ spec:
         - name: node
           image: {{ include "quorate.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- if $schema }}
+          args:
+            - serve
+            - --config=/etc/quorate/quorate.toml
+            - --data=/var/lib/quorate/cache
+            - --name=$(POD)
+            - --advertise={{ include "quorate.hosts" . | replace "{pod}" "$(POD)" }}:7400
+            # Also the default: with an empty URL, `serve` would otherwise keep its data in the pod.
+            - --database-schema={{ $schema }}
+            {{- with .Values.database.failover }}
+            - --database-failover={{ . }}
+            {{- end }}
+            {{- with .Values.database.takeover }}
+            - --takeover={{ . }}
+            {{- end }}
+          env:
+            {{- include "quorate.environment" . | nindent 12 }}
+            - name: POD
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: QUORATE_DATABASE
+              valueFrom:
+                secretKeyRef:
+                  name: {{ quote .Values.database.secretName }}
+                  key: {{ .Values.database.key | default "url" | quote }}
+            {{- if .Values.database.ca }}
+            - {name: PGSSLMODE, value: verify-full}
+            - {name: PGSSLROOTCERT, value: /etc/quorate/database/ca.crt}
+            {{- end }}
+          {{- else }}
           args:
             - kubernetes
             - node
@@ -57,9 +92,12 @@ spec:
             - name: ZONE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+          {{- end }}
           ports:
             - {name: client, containerPort: 7400}
+            {{- if not $schema }}
             - {name: peer, containerPort: 7500}
+            {{- end }}
             - {name: admin, containerPort: 7600}
             - {name: health, containerPort: 7700}
           # A node with much data takes a while to open it. One that hangs gets less time to stop than one that leaves.
@@ -79,10 +117,17 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 2
+            {{- if $schema }}
+            # An update or a drain stops the next pod once this one is ready. Clients must find it by then, and name
+            # servers cache the addresses of a service for this time.
+            initialDelaySeconds: 30
+            {{- end }}
+          {{- if not $schema }}
           lifecycle:
             preStop:
               exec:
                 command: [quorate, kubernetes, leave, "--hosts={{ include "quorate.hosts" . }}"]
+          {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{- include "quorate.securityContext" . | nindent 12 }}
           volumeMounts:
@@ -93,6 +138,9 @@ spec:
             {{- end }}
             {{- if (.Values.restore).claimName }}
             - {name: restore, mountPath: /restore}
+            {{- end }}
+            {{- if (.Values.database).ca }}
+            - {name: database, mountPath: /etc/quorate/database, readOnly: true}
             {{- end }}
       volumes:
         - name: settings
@@ -105,6 +153,18 @@ spec:
         - name: restore
           persistentVolumeClaim: {claimName: {{ . }}}
         {{- end }}
+        {{- if $schema }}
+        - name: data
+          emptyDir: {}
+        {{- end }}
+        {{- with (.Values.database).ca }}
+        - name: database
+          secret:
+            secretName: {{ quote .secretName }}
+            # The secret may have the CA's key, too.
+            items: [{key: {{ .key | default "ca.crt" | quote }}, path: ca.crt}]
+        {{- end }}
+  {{- if not $schema }}
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -115,3 +175,4 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ .Values.storage.size }}}
+  {{- end }}

@@ -1,0 +1,92 @@
+"""What the controller refuses and reports for a cluster whose data is in a database.
+
+The resource's definition refuses the same mistakes. The controller checks them again, since a resource can be
+deleted and created anew while its volumes stay.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from quorate.ops.kubernetes.api import Api, Object, path_of
+from quorate.ops.kubernetes.objects import SCHEMA_ANNOTATION, schema_of
+from quorate.ops.kubernetes.outcomes import Condition
+
+SILENT_S: Final = 5.0
+"""A process that has not reported to the database for this time does not count as a standby."""
+_MOVE: Final = "move the data to a new cluster with `quorate snapshot save` and `quorate snapshot restore`"
+
+
+def misfit(spec: Object) -> str:
+    """Why a field of the resource does not apply to a database; empty if all do, or there is no database."""
+    if not spec.get("database"):
+        return ""
+    reasons = {
+        "storage": "its pods claim no volumes",
+        "stopSeconds": "its pods have no data to move",
+        "restore": "`quorate snapshot restore --database` fills the database before the cluster starts",
+        "settings.replicas": "the database keeps the only copy",
+        "settings.leaders": "one process leads all groups",
+    }
+    given = {*spec, *(f"settings.{name}" for name in spec.get("settings") or ())}
+    for name, reason in reasons.items():
+        if name in given:
+            return f"{name} does not apply to a cluster on a database, since {reason}: leave it out"
+    return ""
+
+
+async def orphaned(api: Api, cluster: Object, stateful_set: Object | None) -> str:
+    """Why the resource would leave the cluster's data behind; empty if it names the place of that data."""
+    name, namespace = cluster["metadata"]["name"], cluster["metadata"]["namespace"]
+    wanted = schema_of(cluster["spec"])
+    former = stateful_set or await api.find(path_of("v1", "configmaps", namespace, name))
+    schema = ((former or {}).get("metadata", {}).get("annotations") or {}).get(SCHEMA_ANNOTATION, "")
+    if schema == wanted:
+        return ""
+    if schema:
+        place = f"the schema {wanted}" if wanted else "volumes"
+        return (
+            f"the cluster's data is in the schema {schema} of a database, and it would begin empty with "
+            f"{place}: undo the change, or {_MOVE}"
+        )
+    on_volumes = "the cluster's data is on volumes, and it would begin empty with a database"
+    if stateful_set is not None:
+        return f"{on_volumes}: undo the change, or {_MOVE}"
+    claim = f"data-{name}-0"
+    if await api.find(path_of("v1", "persistentvolumeclaims", namespace, claim)) is not None:
+        return f"{on_volumes}: {_MOVE}; to keep the name, then delete the claim {claim} and its siblings"
+    return ""
+
+
+def roles(database: Mapping[str, Any] | None) -> Object:
+    """The status's fields for the active process's report; ``None`` if no process answers."""
+    if database is None:
+        return {"active": "", "standbys": []}
+    standbys = [
+        one["name"] for one in database["processes"]
+        if one["role"] == "standby" and one["silent_s"] < SILENT_S and one["name"] != database["name"]
+    ]
+    return {"active": database["name"], "standbys": standbys}
+
+
+def fault(database: Mapping[str, Any], name: str, replicas: int) -> Condition | None:
+    """What is wrong although all pods are ready. The text of the database's errors stays in the pods' logs,
+    since it has parts of the URL."""
+    active = database["name"]
+    if database["lost_writes"]:
+        return Condition(
+            "Ready", False, "LostWrites",
+            f"a client has seen writes that the database lacks: see the log of {active}",
+        )
+    if database["problem"]:
+        return Condition("Ready", False, "DatabaseFails", f"the database fails: see the log of {active}")
+    following = {active, *roles(database)["standbys"]}
+    for pod in (f"{name}-{ordinal}" for ordinal in range(replicas)):
+        if pod not in following:
+            return Condition(
+                "Ready", False, "NoStandby",
+                f"{pod} is no standby of {active}; if that lasts, see its log, and check that the secret "
+                "still names the same database",
+            )
+    return None
