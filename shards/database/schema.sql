@@ -50,13 +50,13 @@ BEGIN
         'ALTER TABLE @schema@.journal ATTACH PARTITION @schema@.journal_%s FOR VALUES IN (%1$s)', number);
 END $$;
 
--- Frees the parts that end before record `needed`, and returns an empty part for the next records.
+-- Frees the parts that end before record `needed`. For a turn it returns an empty part for the next records.
 --
 -- Parts 0 and 1 take turns. pg_dump locks the parts that exist when it starts, for as long as it runs. The
 -- journal then goes on in new parts, which the dump does not know, and drops them afterwards. It never queues
 -- for a lock that conflicts with readers: a parallel pg_dump fails if it finds such a queue.
-CREATE FUNCTION @schema@.journal_turn(present integer, needed bigint) RETURNS integer LANGUAGE plpgsql
-SET lock_timeout = '20ms' AS $$
+CREATE FUNCTION @schema@.journal_free(present integer, needed bigint, turns boolean) RETURNS integer
+LANGUAGE plpgsql SET lock_timeout = '20ms' AS $$
 DECLARE
     parts integer[] := ARRAY(
         SELECT substring(inhrelid::regclass::text FROM '(\d+)"?$')::integer FROM pg_inherits
@@ -65,29 +65,34 @@ DECLARE
     empty integer;
 BEGIN
     FOREACH one IN ARRAY parts LOOP
-        CONTINUE WHEN one = present
-            OR EXISTS (SELECT FROM @schema@.journal WHERE part = one AND seq >= needed AND body IS NOT NULL);
-        FOR attempt IN 1..4 LOOP
+        CONTINUE WHEN one = present OR needed <= (
+            SELECT seq FROM @schema@.journal WHERE part = one AND body IS NOT NULL ORDER BY seq DESC LIMIT 1);
+        FOR attempt IN 1..CASE WHEN turns THEN 4 ELSE 1 END LOOP
             BEGIN
-                EXECUTE format('LOCK TABLE @schema@.journal_%s NOWAIT; TRUNCATE @schema@.journal_%1$s', one);
-                IF empty IS NULL THEN
+                IF turns OR pg_relation_size(format('@schema@.journal_%s', one)::regclass) > 0 THEN
+                    EXECUTE format('LOCK TABLE @schema@.journal_%s NOWAIT; TRUNCATE @schema@.journal_%1$s', one);
+                END IF;
+                IF turns AND empty IS NULL THEN
                     empty := one;
                 -- A dump that has just started fails if a table disappears before it is locked.
                 ELSIF one > 1 AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE application_name = 'pg_dump') THEN
                     BEGIN
                         EXECUTE format(
-                            'LOCK TABLE ONLY @schema@.journal NOWAIT; DROP TABLE @schema@.journal_%s', one);
+                            'LOCK TABLE ONLY @schema@.journal, @schema@.journal_%s NOWAIT;'
+                            'DROP TABLE @schema@.journal_%1$s', one);
                     EXCEPTION WHEN lock_not_available THEN
-                        NULL;  -- It is empty, and the next turn tries again.
+                        NULL;  -- It is empty, and a later append tries again.
                     END;
                 END IF;
                 EXIT;
             EXCEPTION WHEN lock_not_available THEN
-                PERFORM pg_sleep(0.003);  -- A standby may be reading.
+                IF turns THEN
+                    PERFORM pg_sleep(0.003);  -- A standby may be reading.
+                END IF;
             END;
         END LOOP;
     END LOOP;
-    IF empty IS NULL THEN
+    IF turns AND empty IS NULL THEN
         SELECT min(number) INTO empty FROM generate_series(0, cardinality(parts)) number
         WHERE number <> ALL (parts);
         BEGIN
@@ -119,17 +124,22 @@ BEGIN
     IF @schema@.journal_timeline() <> expected_timeline THEN
         RAISE 'the database has failed over';
     END IF;
-    SELECT seq, part, writer INTO head FROM @schema@.journal WHERE body IS NOT NULL ORDER BY seq DESC LIMIT 1;
+    SELECT seq, part, writer, written INTO head FROM @schema@.journal WHERE body IS NOT NULL
+    ORDER BY seq DESC LIMIT 1;
     IF NOT FOUND OR head.seq <> new_seq - 1 OR head.writer <> former THEN
         RAISE 'the journal does not end with the record that this process expects';
     END IF;
     target := head.part;
     IF turns THEN
-        target := @schema@.journal_turn(head.part, new_base);
+        target := @schema@.journal_free(head.part, new_base, true);
         IF target <> head.part THEN
             INSERT INTO @schema@.journal (seq, base, part, timeline, writer, cluster)
             VALUES (new_seq, new_base, head.part, new_timeline, new_writer, new_cluster);
         END IF;
+    ELSIF date_trunc('second', head.written) <> date_trunc('second', clock_timestamp()) THEN
+        -- Once a second, free what a dump has kept from the last turn. The next turn may meet another dump.
+        PERFORM @schema@.journal_free(
+            head.part, (SELECT base FROM @schema@.journal WHERE part = head.part ORDER BY seq LIMIT 1), false);
     END IF;
     INSERT INTO @schema@.journal (seq, base, part, timeline, writer, cluster, body)
     VALUES (new_seq, new_base, target, new_timeline, new_writer, new_cluster, new_body);

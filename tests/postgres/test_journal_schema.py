@@ -138,6 +138,22 @@ def test_a_dump_keeps_its_records_while_the_journal_turns_in_two_further_parts(j
     assert journals.parts() == {0: [former, former + 1], 1: [last, last + 1]}
 
 
+def test_what_a_dump_has_kept_from_a_turn_is_freed_without_another_turn(journals):
+    pen = journals.pen()
+    pen.copy()
+    dump = journals.pin()
+    *_, former, last = (pen.copy() for _ in range(2))
+    dump.execute("ROLLBACK")
+    wait_until(lambda: pen.append() and pen.seqs()[0] == former)
+    assert pen.seqs() == list(range(former, pen.last.seq + 1))
+
+    dump = journals.pin()  # Each turn meets a dump.
+    pen.copy()
+    dump.execute("ROLLBACK")
+    wait_until(lambda: pen.append() and sorted(journals.parts()) == [0, 1, 3, 4])
+    assert pen.seqs() == list(range(last, pen.last.seq + 1))
+
+
 def test_no_part_is_dropped_under_a_dump_that_has_not_taken_its_locks_yet(journals):
     pen, dump = journals.pen(), journals.pin()
     pen.copy()
