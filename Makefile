@@ -193,6 +193,8 @@ lock: | $(BIN)/python
 	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) pyproject.toml - -o requirements/install.lock
 	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) --extra dev -c requirements/install.lock pyproject.toml - \
 		-o requirements/dev.lock
+	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) --extra postgres -c requirements/dev.lock pyproject.toml - \
+		-o requirements/image.lock
 	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) --extra dev --extra fuzz -c requirements/dev.lock \
 		pyproject.toml - -o requirements/fuzz.lock
 	printf 'setuptools>=77\nwheel\n' | $(UV_COMPILE) $(UPGRADE) --extra faults -c requirements/install.lock pyproject.toml - \

@@ -77,4 +77,5 @@ def _value(path: Path, key: str, value: Any, kind: Any) -> Any:
             expected = 'nodes, as in "n1=HOST:PORT,n2=HOST:PORT"'
         else:
             expected = "text in quotes"
-        raise Failure(f"{path}: {key} = {value!r}: expected {expected}") from None
+        shown = "…" if key == "database" else repr(value)  # It may have a password.
+        raise Failure(f"{path}: {key} = {shown}: expected {expected}") from None

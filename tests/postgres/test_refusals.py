@@ -44,6 +44,12 @@ def test_a_url_in_the_place_of_another_argument_does_not_show_its_password(comma
     assert "s3cret" not in capsys.readouterr().err
 
 
+def test_a_database_that_a_file_gives_as_a_table_does_not_show_its_password(tmp_path, capsys):
+    (tmp_path / "node.toml").write_text('[database]\npassword = "s3cret"\n')
+    assert app.run(["serve", "--config", str(tmp_path / "node.toml")]) == 1
+    assert "database = …: expected text in quotes" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("password", [
     "left@right", "left/right", "12/right", "left?right", "left%right", "left right", "l@e/f?t=right",
     "left:right@", "[left/right",

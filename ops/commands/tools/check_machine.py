@@ -1,20 +1,22 @@
-"""``quorate check perf`` checks a computer, ``quorate check data`` the data of a stopped node."""
+"""``quorate check perf`` checks a computer or a database, ``quorate check data`` the data of a stopped node."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from time import monotonic
 from typing import Annotated, Final
 
-from quorate.ops.cli.arguments import GLOBAL, Positive
-from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, notice, one_line
+from quorate.ops.cli.arguments import GLOBAL, Positive, Seconds
+from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import Column, Format, write_answer, write_line, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
-from quorate.ops.nodes.config import GROUPS_DEFAULT
-from quorate.ops.nodes.fitness import judge, measure
+from quorate.ops.nodes import database_fitness
+from quorate.ops.nodes.config import GROUPS_DEFAULT, TAKEOVER_MIN_S, TAKEOVER_S
+from quorate.ops.nodes.database import DatabaseUrl, check_url
+from quorate.ops.nodes.fitness import Finding, judge, measure
 
 Written = Annotated[Format, Parameter(name=["--write", "-w"], group=GLOBAL)]
 DataDirectory = Annotated[Path, Parameter(metavar="DIR")]
@@ -24,34 +26,71 @@ _PARTS: Final = ("part", Column("rows"), Column("bytes", show_bytes), "fault")
 
 
 def perf(
-    directory: DataDirectory = Path(), /, *, groups: Positive = GROUPS_DEFAULT, write: Written = "table"
+    directory: Annotated[Path | None, Parameter(metavar="DIR")] = None, /, *, groups: Positive | None = None,
+    database: DatabaseUrl | None = None, takeover: Seconds | None = None, write: Written = "table",
 ) -> int:
-    """Check whether this computer is fit for a node: disk, processors, Python, clock, limits, memory.
+    """Check whether this computer is fit for a node, or a database for a cluster.
 
-    It takes about four seconds. Run it while the computer does its usual work. Exit code 0: fit, perhaps with
-    weak points. 1: not fit.
+    Without --database: disk, processors, Python, clock, limits, memory. With --database: round trips,
+    commits, durability and replication. The commits go to a scratch schema, which the command drops.
+
+    It takes about four seconds. Run it while the computer or the database does its usual work. Exit code 0:
+    fit, perhaps with weak points. 1: not fit.
 
     Parameters
     ----------
     directory
         Directory for the node's data, or one on the same disk. Default: the current directory.
     groups
-        Number of groups that the node will have.
+        Number of groups that the node will have. Default: 16.
+    database
+        Check this PostgreSQL database instead of the computer.
+    takeover
+        The --takeover that the processes on the database will have. Default: 2s.
     write
         Output format.
     """
+    if database is None:
+        if takeover is not None:
+            raise UsageError("--takeover needs --database")
+        if directory is not None and ":/" in str(directory) and not directory.exists():
+            raise UsageError("DIR looks like a URL: name a database with --database URL")
+        findings = _of_computer(directory or Path(), groups or GROUPS_DEFAULT)
+        return _report(findings, "this computer is not fit for a node", write)
+    if directory is not None or groups is not None:
+        raise UsageError("DIR and --groups are for a check of this computer: leave them out with --database")
+    if takeover is not None and takeover < TAKEOVER_MIN_S:
+        raise UsageError(f"--takeover {takeover:g}s: expected at least {TAKEOVER_MIN_S:g}s")
+    findings = _of_database(database, takeover or TAKEOVER_S)
+    return _report(findings, "this database is not fit for a cluster", write)
+
+
+def _of_computer(directory: Path, groups: int) -> Sequence[Finding]:
     if not directory.is_dir():
         raise Failure(f"{directory} is not a directory; name one on the disk for the data", USAGE)
     if not os.access(directory, os.W_OK):
         raise Failure(f"{directory} cannot be written: run the check as the node's user", USAGE)
-    findings = judge(measure(directory), groups)
+    return judge(measure(directory), groups)
+
+
+def _of_database(url: str, takeover_s: float) -> Sequence[Finding]:
+    try:
+        check_url(url)
+    except Failure as error:
+        raise UsageError(str(error)) from None
+    from quorate.ops.nodes import database_trial  # loads the driver
+
+    return database_fitness.judge(database_trial.measure(url, takeover_s), takeover_s)
+
+
+def _report(findings: Sequence[Finding], unfit: str, write: Format) -> int:
     bad = [one.check for one in findings if one.verdict == "unfit"]
     if write in ("json", "jsonl"):
         write_answer(write, {"fit": not bad, "findings": [one._asdict() for one in findings]})
     else:
         write_rows(write, _FINDINGS, [one._asdict() for one in findings])
     if bad:
-        raise Failure(f"this computer is not fit for a node: {', '.join(bad)}", FAILED)
+        raise Failure(f"{unfit}: {', '.join(bad)}", FAILED)
     return DONE
 
 
