@@ -71,6 +71,7 @@ class RoleSettings:
     turn_bytes: int = 64 << 20
     slice_bytes: int = SLICE_BYTES
     kept_bytes: int = KEPT_BYTES
+    body_bytes: int = steps.BODY_BYTES
 
 
 class Stopping(Exception):
@@ -263,7 +264,9 @@ class Roles:
             self._host.changed(f"this process could not take over: {error}", False)
             return None
         self.takeovers += 1
-        writer = Writer(self._journal, head.writer, takeover, look.timeline, settings.kept_bytes)
+        writer = Writer(
+            self._journal, head.writer, takeover, look.timeline, settings.kept_bytes, settings.body_bytes
+        )
         return writer, ShippingStore(cache, settings.turn_bytes, settings.slice_bytes)
 
     # --- As the active process ----------------------------------------------------------------------

@@ -72,13 +72,13 @@ encode: Final = msgpack.Encoder().encode
 _DECODER: Final = msgpack.Decoder(list[Step])
 
 
-def bodies_of(steps: Sequence[bytes]) -> list[bytes]:
+def bodies_of(steps: Sequence[bytes], body_bytes: int = BODY_BYTES) -> list[bytes]:
     """The bodies of the records of a message with these encoded steps."""
     message = b"".join([b"\xdd", len(steps).to_bytes(4, "big"), *steps])
     message += crc32c(message).to_bytes(4, "big")
     return [
-        (MORE if at + BODY_BYTES < len(message) else LAST) + message[at : at + BODY_BYTES]
-        for at in range(0, len(message), BODY_BYTES)
+        (MORE if at + body_bytes < len(message) else LAST) + message[at : at + body_bytes]
+        for at in range(0, len(message), body_bytes)
     ]
 
 

@@ -8,7 +8,7 @@ from typing import Final
 
 from quorate.shards.database.journal import Journal, JournalError, Look, Record
 from quorate.shards.database.shipping import Message
-from quorate.shards.database.steps import RECORD_BYTES, bodies_of
+from quorate.shards.database.steps import BODY_BYTES, RECORD_BYTES, bodies_of
 
 KEPT_BYTES: Final = 64 << 20
 """The writer keeps this much of its acknowledged records, for a database that loses them in a failover."""
@@ -22,11 +22,13 @@ class Writer:
     """The one process that appends, from its takeover on."""
 
     def __init__(
-        self, journal: Journal, former: bytes, takeover: Record, timeline: int, kept_bytes: int = KEPT_BYTES
+        self, journal: Journal, former: bytes, takeover: Record, timeline: int, kept_bytes: int = KEPT_BYTES,
+        body_bytes: int = BODY_BYTES,
     ) -> None:
         """``takeover``: its first record, which is committed behind one by ``former``, on ``timeline``."""
         self._journal: Final = journal
         self._kept_max: Final = kept_bytes
+        self._body_bytes: Final = body_bytes
         self.timeline = timeline
         """The database's timeline, as the writer has last checked it."""
         self.acknowledged = takeover
@@ -50,7 +52,7 @@ class Writer:
     def add(self, messages: Iterable[Message]) -> None:
         """Turns messages into records."""
         for message in messages:
-            bodies = bodies_of(message.steps)
+            bodies = bodies_of(message.steps, self._body_bytes)
             if message.begins_copy:
                 self._began = self._last.seq + 1
             for at, body in enumerate(bodies):
