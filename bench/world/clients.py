@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from xxhash import xxh3_64_intdigest
 
 from quorate.bench.checker.record import Recorder
 from quorate.bench.workloads.recording import RecordingClient
 from quorate.bench.world.clock import PPM, Clock, Heap, Seed, Trace
-from quorate.bench.world.cluster import Cluster
 from quorate.bench.world.port import SimPort
 from quorate.bench.world.target import CLOCK_DRIFT_PPM_MAX
 from quorate.bench.world.tasks import Future, Task
@@ -29,11 +28,23 @@ POLLS_MAX: Final = 10_000
 """The most polls in a row without new input. Beyond that the core spins."""
 
 
+class Addresses(Protocol):
+    """What a client can dial."""
+
+    @property
+    def nodes(self) -> Sequence[NodeId]:
+        """Every node that is not gone for good."""
+
+    @property
+    def addresses(self) -> Mapping[str, NodeId]:
+        """Nodes by their client addresses."""
+
+
 class SimClient(Openers):
     """A client with an identity and a session of its own."""
 
     def __init__(
-        self, *, number: int, heap: Heap, trace: Trace, seed: Seed, cluster: Cluster,
+        self, *, number: int, heap: Heap, trace: Trace, seed: Seed, cluster: Addresses,
         listeners: dict[NodeId, Listener], timeout_ms: int, addresses: Sequence[str] | None = None,
         history: tuple[Recorder, Collection[str]] | None = None,
     ) -> None:

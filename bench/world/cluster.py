@@ -14,6 +14,7 @@ from quorate.bench.world.failpoints import Failpoints
 from quorate.bench.world.nodes import Ledgers, SimNode
 from quorate.bench.world.operator import Operator
 from quorate.bench.world.target import Details
+from quorate.bench.world.wires import Listener
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import GROUP_SLOT, SYSTEM_GROUP, GroupId, NodeId
@@ -52,8 +53,7 @@ class Cluster(Computers[bytes, SimNode]):
         self.releases: Final = dict.fromkeys(self.nodes, release)
         """The levels that each node's release knows."""
         self.ledgers: Final = Ledgers(self.disks)
-        settings = _settings(seed.stream("settings"), seed.stream("rest").random() < 0.8)
-        self.settings: Final = replace(settings, machines=machines or {})
+        self.settings: Final = draw_settings(seed, machines or {})
         self.snapshots = 0
         """Snapshots installed by processes that have ended."""
         self.restarts_failed = False
@@ -110,6 +110,17 @@ class Cluster(Computers[bytes, SimNode]):
             failpoints=self.failpoints, died=self._died, releases=self.releases,
         )
 
+    def listener(self, node: NodeId) -> Listener:
+        """Accepts the clients of a node that has started."""
+        return Listener(self.up[node])
+
+    def begin_healing(self) -> None:
+        """The faults are about to end."""
+        self.restarts_failed = True
+
+    def close(self) -> None:
+        """Does nothing: the disks are in memory."""
+
     def arm(self, node: NodeId, point: str, hits: int) -> None:
         self.failpoints.arm(node, point, hits)
 
@@ -137,6 +148,11 @@ class Cluster(Computers[bytes, SimNode]):
     def change(self, kind: str, pick: int) -> None:
         self.trace("fault", f"wanted: {kind}")
         self.operator.change(kind, pick)
+
+    @property
+    def is_changed(self) -> bool:
+        """Whether all changes have ended."""
+        return self.operator.is_idle
 
     @property
     def state(self) -> ClusterState | None:
@@ -269,6 +285,11 @@ class Cluster(Computers[bytes, SimNode]):
                 found.add((-1, number))
         return found
 
+    def check_end(self) -> None:
+        """The last checks of a run."""
+        self.check_hashes()
+        self.check_slots()
+
     def check_hashes(self) -> None:
         """Raises InvariantViolation if two replicas at the same index differ in their state."""
         for group in self.groups:
@@ -312,6 +333,11 @@ class Cluster(Computers[bytes, SimNode]):
         self.crash(node)
         if self.restarts_failed:
             self.restart(node)
+
+
+def draw_settings(seed: Seed, machines: Mapping[str, Sequence[int]]) -> EngineSettings:
+    """The settings of all engines of a run."""
+    return replace(_settings(seed.stream("settings"), seed.stream("rest").random() < 0.8), machines=machines)
 
 
 def _settings(random: Random, rests: bool) -> EngineSettings:

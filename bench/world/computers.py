@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from typing import Any, Final, Generic, Protocol, TypeVar
 
@@ -55,6 +56,8 @@ class Computers(Generic[S, P]):
         self.boots = 0
         self.jumped_ms: Final = dict.fromkeys(self.nodes, 0)
         """By how much faults have set each node's clock forward."""
+        self.events: Final[Counter[str]] = Counter()
+        """How often notable things have happened, for the summary of many runs."""
         self._frozen: set[NodeId] = set()
         self._losses = seed.stream("losses")
 

@@ -60,6 +60,8 @@ class Outcome:
     """None: everything held."""
     tail: tuple[str, ...] = ()
     """The trace's last lines, after a violation."""
+    events: Counter[str] = field(default_factory=Counter)
+    """What happened to the journal of a database, such as takeovers and copies."""
 
     @property
     def sort(self) -> str:
@@ -90,7 +92,7 @@ def play(
         number, setting, world.nemesis.plan, world.trace.digest(), time.perf_counter() - began,
         world.heap.steps, world.heap.now_ms, world.calls_of, world.nemesis.begun,
         world.cluster.failpoints.struck, judged, violation,
-        () if violation is None else tuple(world.trace.tail),
+        () if violation is None else tuple(world.trace.tail), world.cluster.events,
     )
 
 

@@ -16,10 +16,12 @@ from quorate.bench.workloads.workload import Workload
 from quorate.bench.world.clients import SimClient
 from quorate.bench.world.clock import Heap, Seed, Trace
 from quorate.bench.world.cluster import Cluster
+from quorate.bench.world.database.cluster import BALLASTS, DatabaseCluster, draw_roles
+from quorate.bench.world.database.faults import ASYNC_FAILOVER
 from quorate.bench.world.faults import CHANGES, KINDS, MOVES, UPGRADE
 from quorate.bench.world.keeping import Keeper
 from quorate.bench.world.nemesis import QUIET_MS, Nemesis, Plan, draw_plan
-from quorate.bench.world.setting import Setting, make_workload, repeat_command
+from quorate.bench.world.setting import BACKENDS, POSTGRES, Setting, make_workload, repeat_command
 from quorate.bench.world.target import Details, Fault
 from quorate.bench.world.tasks import SimRuntime, Task
 from quorate.bench.world.wires import Listener
@@ -54,18 +56,14 @@ class World:
         self.seed: Final = Seed(number)
         self.heap: Final = Heap()
         self.trace: Final = Trace(self.heap, echo)
-        self.cluster: Final = Cluster(
-            self.heap, self.trace, self.seed, nodes=setting.nodes, groups=setting.groups,
-            replicas=setting.replicas, release=self._draw_release(),
-            machines={"Tally": [1]} if "machine" in setting.workloads else {},
-        )
+        self.cluster: Final = self._make_cluster()
         self.workloads: Final = [make_workload(name) for name in setting.workloads]
         write = history if echo is None or history is None else self._repeated_in_trace(history)
         self._recorder = write and Recorder(write, lambda: self.heap.now_ms * 1000, seed=number)
         self._recorded: Final = [workload.name for workload in self.workloads if workload.IS_RECORDED]
         if plan is None:
             plan = self._draw_plan()
-        self.nemesis: Final = Nemesis(self.heap, self.cluster, plan)
+        self.nemesis: Final = Nemesis(self.heap, self.cluster, plan, BACKENDS[setting.backend])
         self._is_calm: Final = bool(plan) and all(fault.kind in MOVES for fault in plan)
         """Whether slots move and nothing fails. All keepalives arrive then, so no client may lose a lease."""
         self.calls_of: Final[Counter[str]] = Counter()
@@ -80,7 +78,6 @@ class World:
         self._timeout_ms = self.seed.stream("timeout").choice(setting.sessions_ms)
         self.cluster.started = self._node_started
         self.cluster.stopped = self._node_stopped
-        self.cluster.retired = self._node_retired
         self.cluster.client_disturbed = self._disturb_client
         self.cluster.burst_began = self._burst
         self._bursting = 0
@@ -95,6 +92,12 @@ class World:
 
     def run(self) -> None:
         """Runs the seed; raises one of ``VIOLATIONS``."""
+        try:
+            self._run()
+        finally:
+            self.cluster.close()
+
+    def _run(self) -> None:
         self._begin()
         self._run_until(self.setting.fault_ms)
         self._heal()
@@ -107,8 +110,7 @@ class World:
             client.close()
         self._demand("every session ends", deadline, self.cluster.has_no_sessions)
         self._demand("replicas converge", deadline, self.cluster.has_converged)
-        self.cluster.check_hashes()
-        self.cluster.check_slots()
+        self.cluster.check_end()
         self.trace("world", f"done: {self.calls} calls\n{self.cluster.report()}")
 
     def _repeated_in_trace(self, history: Callable[[str], object]) -> Callable[[str], object]:
@@ -122,6 +124,22 @@ class World:
 
         return write
 
+    def _make_cluster(self) -> Cluster | DatabaseCluster:
+        setting = self.setting
+        machines = {"Tally": [1]} if "machine" in setting.workloads else {}
+        if setting.backend == POSTGRES:
+            return DatabaseCluster(
+                self.heap, self.trace, self.seed, processes=setting.nodes, groups=setting.groups,
+                settings=draw_roles(self.seed.stream("roles"), ASYNC_FAILOVER not in setting.faults),
+                ballast_bytes=self.seed.stream("ballast").choice(BALLASTS), machines=machines,
+            )
+        cluster = Cluster(
+            self.heap, self.trace, self.seed, nodes=setting.nodes, groups=setting.groups,
+            replicas=setting.replicas, release=self._draw_release(), machines=machines,
+        )
+        cluster.retired = self._node_retired
+        return cluster
+
     def _draw_release(self) -> Levels:
         """What the nodes know at first: with the fault ``upgrade`` they have a former release."""
         if UPGRADE not in self.setting.faults:
@@ -133,7 +151,8 @@ class World:
         nodes, until_ms, kinds = self.cluster.nodes, self.setting.fault_ms, self.setting.faults
         changes = [kind for kind in kinds if kind in CHANGES]
         faults = [kind for kind in kinds if kind not in (*CHANGES, UPGRADE)]
-        plan = list(draw_plan(self.seed.stream("plan"), nodes, faults, until_ms))
+        known = BACKENDS[self.setting.backend]
+        plan = list(draw_plan(self.seed.stream("plan"), nodes, faults, until_ms, known))
         if changes:
             random = self.seed.stream("changes")
             for _ in range(random.randint(1, CHANGES_MAX)):
@@ -165,14 +184,14 @@ class World:
     def _heal(self) -> None:
         self.trace("world", "everything is healed")
         self._closing = True
-        self.cluster.restarts_failed = True
+        self.cluster.begin_healing()
         self.nemesis.heal()
         self.cluster.network.heal()
         for client in self.clients:
             client.heal()
 
     def _is_changed(self) -> bool:
-        return self.cluster.operator.is_idle
+        return self.cluster.is_changed
 
     def _end_calls(self) -> None:
         """Waits for all calls. Many may be queued for one lock after a burst, so each has its own time
@@ -213,9 +232,11 @@ class World:
 
     def _new_client(self) -> SimClient:
         self._made += 1
+        needs_all = self.setting.backend == POSTGRES  # The shard map names no standbys.
         client = SimClient(
             number=self._made, heap=self.heap, trace=self.trace, seed=self.seed, cluster=self.cluster,
             listeners=self._listeners, timeout_ms=self._timeout_ms,
+            addresses=list(self.cluster.addresses) if needs_all else None,
             history=None if self._recorder is None else (self._recorder, self._recorded),
         )
         client.may_lose_leases = not self._is_calm
@@ -329,7 +350,7 @@ class World:
             workload.died(client.openers)
 
     def _node_started(self, node: NodeId) -> None:
-        self._listeners[node] = Listener(self.cluster.up[node])
+        self._listeners[node] = self.cluster.listener(node)
 
     def _node_stopped(self, node: NodeId) -> None:
         self._listeners.pop(node).close()

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, Final
 
-from quorate.bench.world.faults import KINDS
+from quorate.bench.world.faults import Kind
 from quorate.bench.world.nemesis import Plan
-from quorate.bench.world.setting import Setting
+from quorate.bench.world.setting import BACKENDS, Setting
 from quorate.bench.world.target import Fault
 from quorate.primitives.wire.ids import NodeId
 
@@ -66,7 +66,7 @@ def decode(text: str) -> SeedFile:
         raise SeedFileError(f"the format has version {found!r}; this program reads version {VERSION}")
     try:
         setting = Setting.of_plain(plain["setting"])
-        plan = tuple(_fault(one) for one in _typed(plain, "faults", list))
+        plan = tuple(_fault(one, BACKENDS[setting.backend]) for one in _typed(plain, "faults", list))
         _check_nodes(plan, setting.nodes)
         return SeedFile(
             _typed(plain, "product", str), _typed(plain, "seed", int), setting, plan,
@@ -87,17 +87,17 @@ def _typed(plain: Mapping[str, Any], name: str, kind: type[Any]) -> Any:
     return value
 
 
-def _fault(plain: Any) -> Fault:
+def _fault(plain: Any, kinds: Mapping[str, Kind]) -> Fault:
     if not isinstance(plain, dict):
         raise TypeError(f"a fault is an object, not {plain!r}")
     details = dict(plain)
     kind = details.pop("kind")
-    if kind not in KINDS:
-        raise ValueError(f"unknown fault {kind!r}: one of {', '.join(sorted(KINDS))}")
+    if kind not in kinds:
+        raise ValueError(f"unknown fault {kind!r}: one of {', '.join(sorted(kinds))}")
     times = [details.pop(name) for name in ("at_ms", "last_ms")]
     if any(type(one) is not int or not 0 <= one <= LENGTH_MAX_MS for one in times):
         raise ValueError(f"a fault is at {times[0]!r} for {times[1]!r} ms")
-    wanted = KINDS[kind].draw(Random(0), [NodeId(number) for number in (1, 2, 3)])
+    wanted = kinds[kind].draw(Random(0), [NodeId(number) for number in (1, 2, 3)])
     for name in sorted(wanted.keys() - details.keys()):
         raise ValueError(f"a fault {kind!r} needs {name!r}")
     return Fault(times[0], kind, times[1], details)

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import asdict, dataclass, fields
+from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any, ClassVar, Final
 
 from quorate.bench.workloads.catalog import WORKLOADS
 from quorate.bench.workloads.workload import Workload
 from quorate.bench.world.clock import Seed
-from quorate.bench.world.faults import CHANGES, KINDS, UPGRADE, USUAL
+from quorate.bench.world.database.faults import ASYNC_FAILOVER, DATABASE_KINDS
+from quorate.bench.world.faults import CHANGES, KINDS, UPGRADE, USUAL, Kind
 
+RAFT: Final = "raft"
+POSTGRES: Final = "postgres"
+BACKENDS: Final[Mapping[str, Mapping[str, Kind]]] = {RAFT: KINDS, POSTGRES: DATABASE_KINDS}
+"""The kinds of faults of each back end."""
 TIMED: Final = frozenset({
     "lock", "election", "key", "presence", "reads", "semaphore", "read_write_lock", "group", "barrier",
     "kv-lease", "etcd-lease",
@@ -49,11 +54,14 @@ class Setting:
     """Session timeouts; each run draws one."""
     faults: tuple[str, ...] = USUAL
     """Kinds of faults; each seed draws its own mix."""
+    backend: str = field(default=RAFT, repr=False)
+    """What keeps the data. With ``postgres``, ``nodes`` counts processes. A trace begins with the other
+    fields."""
     FAULTS: ClassVar[Collection[str]] = KINDS.keys()
-    """All kinds that there are."""
+    """All kinds that there are with Raft."""
 
     @classmethod
-    def draw(cls, number: int) -> Setting:
+    def draw(cls, number: int, backend: str = RAFT) -> Setting:
         """The settings that the seed draws: any workloads, and faults that they tolerate."""
         random = Seed(number).stream("setting")
         nodes = random.choice((3, 3, 5))
@@ -66,20 +74,31 @@ class Setting:
             faults.update(CHANGES)
         if EVER_KNOWN.issuperset(workloads) and Seed(number).stream("releases").random() < 0.3:
             faults.add(UPGRADE)
-        return cls(
+        setting = cls(
             nodes=nodes, groups=random.choice((1, 2, 3)), replicas=random.choice((3, nodes)),
             clients=random.randint(2, 5), callers=random.choice((1, 2, 3)), workloads=workloads,
             fault_ms=random.choice((3000, 8000)), faults=tuple(sorted(faults)),
         )
+        if backend == RAFT:
+            return setting
+        # Takeovers take seconds. Without asynchronous failovers, the processes are told that none loses data.
+        left_out = {"clock_jump"} - faults | ({ASYNC_FAILOVER} if random.random() < 0.5 else set())
+        return replace(
+            setting, backend=backend, nodes=random.choice((2, 3)), replicas=1,
+            fault_ms=random.choice((6000, 12_000)), faults=tuple(sorted(DATABASE_KINDS.keys() - left_out)),
+        )
 
     def as_plain(self) -> dict[str, Any]:
         """The settings as a seed file has them."""
-        return {name: list(v) if isinstance(v, tuple) else v for name, v in asdict(self).items()}
+        plain = {name: list(v) if isinstance(v, tuple) else v for name, v in asdict(self).items()}
+        if self.backend == RAFT:
+            del plain["backend"]
+        return plain
 
     @classmethod
     def of_plain(cls, plain: Mapping[str, Any]) -> Setting:
         """The inverse of :meth:`as_plain`; missing settings get their defaults. Raises ValueError."""
-        known = {field.name for field in fields(cls)}
+        known = {one.name for one in fields(cls)}
         if unknown := sorted(set(plain) - known):
             raise ValueError(f"unknown setting {unknown[0]!r}")
         values: dict[str, Any] = {
@@ -95,7 +114,12 @@ class Setting:
             value = getattr(self, name)
             if type(value) is not int or not least <= value <= most:
                 raise ValueError(f"{name.replace('_', '-')} is {least} to {most}, not {value!r}")
-        for name, allowed in (("workloads", WORKLOADS), ("faults", self.FAULTS)):
+        if self.backend not in BACKENDS:
+            raise ValueError(f"unknown backend {self.backend!r}: one of {', '.join(sorted(BACKENDS))}")
+        if self.backend == POSTGRES and self.replicas != 1:
+            raise ValueError(f"with the backend {POSTGRES} a group has 1 replica, not {self.replicas}")
+        kinds = self.FAULTS if self.backend == RAFT else BACKENDS[self.backend]
+        for name, allowed in (("workloads", WORKLOADS), ("faults", kinds)):
             for one in getattr(self, name):
                 if one not in allowed:
                     known = ", ".join(sorted(allowed))
@@ -107,7 +131,7 @@ class Setting:
             raise ValueError(f"the fault {UPGRADE} begins with a release that does not know {new}")
         if self.replicas > self.nodes:
             raise ValueError(f"{self.replicas} replicas do not fit on {self.nodes} nodes")
-        if self.nodes < 2 and self.faults:
+        if self.nodes < 2 and self.faults and self.backend == RAFT:
             raise ValueError("faults need at least two nodes")
         if not self.sessions_ms or min(self.sessions_ms) < 100:
             raise ValueError("session timeouts are at least 100 ms")
@@ -129,14 +153,15 @@ def make_workload(name: str) -> Workload:
 def options(setting: Setting, default: Setting) -> str:
     """The command line options by which ``setting`` differs from ``default``, each after a space."""
     found = ""
-    for field in fields(Setting):
-        value = getattr(setting, field.name)
-        if value != getattr(default, field.name):
-            text = value if isinstance(value, int) else ",".join(map(str, value)) or "none"
-            found += f" --{field.name.replace('_', '-')} {text}"
+    for one in fields(Setting):
+        value = getattr(setting, one.name)
+        if value != getattr(default, one.name):
+            text = value if isinstance(value, int | str) else ",".join(map(str, value)) or "none"
+            found += f" --{one.name.replace('_', '-')} {text}"
     return found
 
 
 def repeat_command(number: int, setting: Setting) -> str:
     """The command that repeats a run: the seed, and settings that differ from those that it draws."""
-    return f"quorate simulate --seed {number}{options(setting, Setting.draw(number))}"
+    drawn = replace(Setting.draw(number, setting.backend), backend=RAFT)
+    return f"quorate simulate --seed {number}{options(setting, drawn)}"

@@ -10,20 +10,25 @@ from functools import partial
 from random import Random
 from typing import Final, Protocol
 
-from quorate.bench.world.clock import Heap
-from quorate.bench.world.nodes import SimNode
+from quorate.bench.world.clock import Action, Heap
+from quorate.bench.world.nodes import ClientEnd
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.wire.ids import NodeId
 from quorate.router.wire.connection import (
     CAPABILITIES,
     Connection,
+    Hello,
     Role,
     Welcome,
     decode_hello,
+    encode_refused,
     encode_welcome,
 )
 from quorate.router.wire.frames import VERSION, FrameKind
 from quorate.shards.access import audit
+from quorate.shards.engine.engine import Engine
+from quorate.shards.system.levels import Levels
 
 DELAY_MS: Final = (0, 2)
 REFUSAL_MS: Final = (0, 5)
@@ -51,6 +56,35 @@ class Caller(Protocol):
 
     def disconnected(self, connection: int) -> None:
         """Learns that the connection is gone."""
+
+
+class Server(Protocol):
+    """The node's end: one boot of a node."""
+
+    clients: ClientEnd | None
+    alive: bool
+
+    @property
+    def node(self) -> NodeId:
+        """The node's id."""
+
+    @property
+    def boot_id(self) -> bytes:
+        """This boot's id."""
+
+    @property
+    def levels(self) -> Levels:
+        """The levels that its release knows."""
+
+    @property
+    def engine(self) -> Engine:
+        """Its engine."""
+
+    def run(self, action: Action) -> None:
+        """Runs an action in the node's process."""
+
+    def wake(self, delay_ms: int) -> None:
+        """Schedules a round."""
 
 
 class Wire:
@@ -121,8 +155,10 @@ class Wire:
 class Listener:
     """Accepts the client connections of one boot of a node."""
 
-    def __init__(self, node: SimNode) -> None:
+    def __init__(self, node: Server, refusal: Callable[[Hello], str] = lambda hello: "") -> None:
+        """``refusal`` says why a client is not served for now, or is empty."""
         self.node: Final = node
+        self._refusal: Final = refusal
         self.wires: Final[dict[int, Wire]] = {}
         """By the node's number for the connection."""
         self._numbers: dict[Wire, int] = {}
@@ -148,7 +184,11 @@ class Listener:
             return
         for kind, payload in wire.protocol.receive(data):
             if kind == FrameKind.HELLO:
-                decode_hello(payload)
+                if reason := self._refusal(decode_hello(payload)):
+                    wire.to_client(wire.protocol.sending(encode_refused("unavailable", reason)))
+                    wire.end()
+                    del self.wires[self._numbers.pop(wire)]
+                    return
                 shard_map = engine.shard_map
                 if shard_map is None:
                     raise InvariantViolation("a node forgot the shard map")

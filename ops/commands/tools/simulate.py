@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 from quorate.bench.world.outcomes import Outcome, play, play_many
 from quorate.bench.world.seedfile import SeedFile, SeedFileError, decode
-from quorate.bench.world.setting import Setting, repeat_command, tolerated
+from quorate.bench.world.setting import POSTGRES, RAFT, Setting, repeat_command, tolerated
 from quorate.bench.world.shrinking import shrink
 from quorate.ops.cli.app import product_version
 from quorate.ops.cli.arguments import Flag, Numbers, Positive, read_by
@@ -61,6 +61,7 @@ Written = Annotated[Format, Parameter(name=["--write", "-w"])]
 
 async def simulate(
     *, seed: Count | None = None, seeds: Seeds | None = None, replay: Path | None = None,
+    backend: Literal["raft", "postgres"] | None = None,
     nodes: Positive | None = None, groups: Positive | None = None, replicas: Positive | None = None,
     clients: Count | None = None, callers: Count | None = None, names: Count | None = None,
     workloads: Names | None = None, faults: Names | None = None, fault_ms: Count | None = None,
@@ -81,8 +82,10 @@ async def simulate(
         Run the first COUNT seeds, or those from FIRST to LAST, and print a summary.
     replay
         Repeat the run in this seed file.
+    backend
+        What keeps the data: Raft, by default, or a simulated PostgreSQL.
     nodes
-        Number of nodes.
+        Number of nodes, or of processes on PostgreSQL.
     groups
         Number of data groups.
     replicas
@@ -121,7 +124,7 @@ async def simulate(
     named = {
         "nodes": nodes, "groups": groups, "replicas": replicas, "clients": clients, "callers": callers,
         "workloads": workloads, "faults": faults, "fault_ms": fault_ms, "heal_ms": heal_ms,
-        "sessions_ms": sessions_ms, "names": names,
+        "sessions_ms": sessions_ms, "names": names, "backend": backend,
     }
     given = {name: value for name, value in named.items() if value is not None}
     if sum(one is not None for one in (seed, seeds, replay)) != 1:
@@ -148,7 +151,9 @@ async def simulate(
 
 def _setting(number: int, given: dict[str, Any]) -> Setting:
     """The setting that the seed draws, with the given options."""
-    drawn = Setting.draw(number)
+    drawn = Setting.draw(number, given.get("backend", RAFT))
+    if drawn.backend == POSTGRES and "replicas" in given:
+        raise UsageError("--replicas does not apply to --backend postgres; --nodes counts its processes")
     if "nodes" in given and "replicas" not in given:
         drawn = replace(drawn, replicas=min(drawn.replicas, given["nodes"]))
     if "replicas" in given and "nodes" not in given:
@@ -317,7 +322,7 @@ class Totals:
         self.failures = 0
         self._sums: Counter[str] = Counter()
         self._named: dict[str, Counter[str]] = {
-            what: Counter() for what in ("workload", "history", "fault", "point")
+            what: Counter() for what in ("workload", "history", "fault", "point", "journal")
         }
 
     def add(self, outcome: Outcome) -> None:
@@ -331,6 +336,7 @@ class Totals:
         self._named["history"] += outcome.judged
         self._named["fault"] += outcome.faults
         self._named["point"] += outcome.points
+        self._named["journal"] += outcome.events
 
     def rows(self, seconds: float) -> Iterator[Row]:
         """The rows of the summary."""

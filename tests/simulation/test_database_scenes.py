@@ -1,0 +1,242 @@
+"""Rare situations of a cluster on a database, played step by step. The invariants of random runs hold here,
+too."""
+
+from __future__ import annotations
+
+from contextlib import ExitStack, closing
+
+import pytest
+
+from quorate.bench.world.clients import SimClient
+from quorate.bench.world.clock import Heap, Seed, Trace
+from quorate.bench.world.database.cluster import DatabaseCluster
+from quorate.bench.world.tasks import Task
+from quorate.primitives.errors import InvariantViolation
+from quorate.primitives.handles.handle import LeaseState
+from quorate.shards.database.roles import ACTIVE, POLL_MS, STANDBY, RoleSettings
+
+PATIENCE_MS = 20_000
+TAKEOVER_MS = 2000
+
+
+class Stage:
+    """Two processes. ``first`` is active, and has acknowledged that the counter is 1."""
+
+    def __init__(self, stack, ballast_bytes=0, **settings):
+        self.heap, self.seed, self.lines = Heap(), Seed(0), []
+        self.trace = Trace(self.heap, self.lines.append)
+        self.cluster = stack.enter_context(closing(DatabaseCluster(
+            self.heap, self.trace, self.seed, processes=2, groups=1, ballast_bytes=ballast_bytes,
+            settings=RoleSettings("", "", takeover_ms=TAKEOVER_MS, **settings),
+        )))
+        self.server, self.cuts = self.cluster.server, self.cluster.conditions.cuts
+        self.first, self.second = self.cluster.nodes
+        self._listeners, self._clients = {}, 0
+        self.cluster.started = lambda node: self._listeners.update({node: self.cluster.listener(node)})
+        self.cluster.stopped = lambda node: self._listeners.pop(node).close()
+        self.cluster.restart(self.first)
+        assert self.call(self.client(self.first).counter("count").add(1)) == 1
+        self.cluster.restart(self.second)
+        self.until(lambda: self.roles(self.second).role == STANDBY)
+
+    def roles(self, node):
+        return self.cluster.processes[node].roles
+
+    def serves(self, node):
+        return node in self._listeners
+
+    def client(self, *nodes, timeout_ms=10_000):
+        """A client that reaches only these processes."""
+        self._clients += 1
+        return SimClient(
+            number=self._clients, heap=self.heap, trace=self.trace, seed=self.seed, cluster=self.cluster,
+            listeners=_Some(self._listeners, nodes), timeout_ms=timeout_ms,
+            addresses=[address for address, node in self.cluster.addresses.items() if node in nodes],
+        )
+
+    def begin(self, call):
+        task = Task(call, lambda task: None)
+        task.start()
+        return task
+
+    def call(self, call):
+        task = self.begin(call)
+        self.until(lambda: task.is_done)
+        if task.error is not None:
+            raise task.error
+        return task.result
+
+    def run(self, length_ms):
+        self.heap.run_until(self.heap.now_ms + length_ms)
+
+    def until(self, holds):
+        assert holds() or self.heap.run_until(self.heap.now_ms + PATIENCE_MS, holds), self.cluster.report()
+
+    def said(self, words):
+        return any(words in line for line in self.lines)
+
+    def lose_a_write(self):
+        """Raises the counter to 2, and fails over to a replica that lacks this. No standby has seen it."""
+        kept = self.server.head.seq
+        self.cuts[self.second] += 1
+        assert self.call(self.client(self.first).counter("count").add(1)) == 2
+        self.server.fail_over(kept)
+        self.cuts[self.second] -= 1
+
+    def lose_a_takeover(self):
+        """The second process takes over and acknowledges a write. A failover loses both, and the first
+        process reaches the new primary while the second is cut off."""
+        self.cluster.set_frozen(self.first, True)
+        assert self.call(self.client(self.second).counter("count").add(1)) == 2
+        self.cuts[self.second] += 1
+        self.server.fail_over(self.server.last_takeover - 1)
+        kept = self.server.head.seq
+        self.cluster.set_frozen(self.first, False)
+        self.until(lambda: self.server.head.seq > kept)
+
+
+class _Some:
+    """The listeners of some processes."""
+
+    def __init__(self, listeners, nodes):
+        self.get = lambda node: listeners.get(node) if node in nodes else None
+
+
+@pytest.fixture
+def new_stage():
+    with ExitStack() as stack:
+        yield lambda **settings: Stage(stack, **settings)
+
+
+def test_a_deposed_node_answers_no_read(new_stage):
+    stage = new_stage()
+    counter = stage.client(stage.first).counter("count")
+    assert stage.call(counter.get()) == 1
+    stage.run(1500)  # The node has nothing more to write.
+    stage.cuts[stage.first] += 1
+    assert stage.call(stage.client(stage.second).counter("count").add(1)) == 2
+    assert stage.serves(stage.first)
+    read = stage.begin(counter.get())
+    stage.until(lambda: not stage.serves(stage.first))
+    assert not read.is_done, read.result
+
+
+def test_a_deposed_node_renews_no_lease(new_stage):
+    stage = new_stage()
+    kept = stage.call(stage.client(stage.first, timeout_ms=1000).lock("guard").acquire())
+    stage.run(1500)
+    stage.cuts[stage.first] += 1
+    granted = stage.call(stage.client(stage.second).lock("guard").acquire())
+    assert stage.serves(stage.first)
+    assert granted.token > kept.token
+    assert kept.state == LeaseState.LOST
+
+
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("fault", ["crash", "terminate", "cut"])
+def test_a_lock_outlasts_a_takeover(new_stage, fault):
+    stage = new_stage()
+    client = stage.client(stage.first, stage.second)
+    kept = stage.call(client.lock("guard").acquire())
+    began_ms = stage.heap.now_ms
+    if fault == "cut":
+        stage.cuts[stage.first] += 1
+    else:
+        getattr(stage.cluster, fault)(stage.first)
+    stage.until(lambda: stage.roles(stage.second).role == ACTIVE)
+    assert stage.heap.now_ms - began_ms < (200 if fault == "terminate" else TAKEOVER_MS + 200)
+    stage.run(11_000)
+    assert kept.state == LeaseState.CONNECTED
+    assert stage.call(stage.client(stage.second).lock("guard").try_acquire()) is None
+
+
+@pytest.mark.long("seeds")
+def test_a_standby_reads_a_record_that_commits_just_before_its_takeover(new_stage):
+    stage = new_stage()
+    stage.cuts[stage.first] += 1
+    stage.run(TAKEOVER_MS // 2)
+    [late], since, look, read_ms = stage.cluster.conditions.held, stage.server.since, stage.server.look, []
+
+    def reading(*given):
+        read_ms.append(stage.heap.now_ms)
+        return since(*given)
+
+    def looking(*given):
+        if read_ms and stage.heap.now_ms < read_ms[-1] + POLL_MS // 2:  # Only a takeover follows so soon.
+            stage.server.look = look
+            stage.cuts[stage.first] -= 1
+            late()
+            stage.cluster.crash(stage.first)
+        return look(*given)
+
+    stage.server.since, stage.server.look = reading, looking
+    before = stage.server.head.seq
+    assert stage.call(stage.client(stage.second).counter("count").get()) == 1
+    assert stage.server.last_takeover == before + 2
+
+
+@pytest.mark.long("seeds")
+def test_the_writer_sends_again_what_a_failover_has_lost(new_stage):
+    stage = new_stage()
+    stage.lose_a_write()
+    stage.until(lambda: stage.server.head.timeline == 2)
+    assert stage.said("they were sent again")
+    stage.cluster.crash(stage.first)
+    assert stage.call(stage.client(stage.second).counter("count").get()) == 2
+
+
+@pytest.mark.long("seeds")
+@pytest.mark.parametrize("writer", ["dies", "has kept too little"])
+def test_no_process_serves_if_lost_records_cannot_be_sent_again(new_stage, writer):
+    stage = new_stage(kept_bytes=0)
+    stage.lose_a_write()
+    if writer == "dies":
+        stage.cluster.crash(stage.first)
+    stage.run(5 * TAKEOVER_MS)
+    for node in stage.cluster.processes:
+        assert not stage.serves(node)
+        assert "quorate recover --database" in stage.roles(node).problem
+
+
+@pytest.mark.long("seeds")
+def test_a_standby_takes_over_after_a_failover_that_is_declared_lossless(new_stage):
+    stage = new_stage(is_lossless=True)
+    stage.cluster.crash(stage.first)
+    stage.server.fail_over(stage.server.replicated)
+    assert stage.call(stage.client(stage.second).counter("count").get()) == 1
+
+
+@pytest.mark.long("seeds")
+def test_a_standby_that_saw_an_unreplicated_record_objects_even_to_a_lossless_failover(new_stage):
+    """It cannot tell that the record was never acknowledged."""
+    stage = new_stage(is_lossless=True)
+    stage.cluster.conditions.stalls += 1
+    stage.until(lambda: stage.roles(stage.second).follower.seen.seq > stage.server.replicated)
+    stage.cluster.crash(stage.first)
+    stage.server.fail_over(stage.server.replicated)
+    stage.cluster.conditions.stalls -= 1
+    stage.run(5 * TAKEOVER_MS)
+    assert "has lost records that n2 has seen" in stage.roles(stage.second).problem
+
+
+def test_a_witness_of_a_lost_takeover_keeps_the_former_writer_from_serving(new_stage):
+    stage = new_stage()
+    stage.lose_a_takeover()
+    read = stage.begin(stage.client(stage.first).counter("count").get())
+    stage.cuts[stage.second] -= 1
+    stage.cluster.crash(stage.second)
+    stage.cluster.restart(stage.second, is_new=False)
+    stage.run(5 * TAKEOVER_MS)
+    assert not read.is_done
+    for node in stage.cluster.nodes:
+        assert not stage.serves(node)
+        assert "quorate recover --database" in stage.roles(node).problem
+    assert stage.said("no longer active: the database has lost records that n2 has seen")
+
+
+@pytest.mark.long("seeds")
+def test_without_a_witness_a_lost_takeover_is_unsafe_as_the_manual_says(new_stage):
+    stage = new_stage()
+    stage.lose_a_takeover()
+    with pytest.raises(InvariantViolation, match=r"n1 serves from .* lacks the acknowledged record"):
+        stage.run(5 * TAKEOVER_MS)
