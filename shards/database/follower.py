@@ -48,7 +48,7 @@ class Follower:
         """Whether the journal probably has more records."""
         self.has_resigned = False
         """Whether the writer of ``last`` has stopped."""
-        self._began = 0
+        self.began = 0
         """The record with which the replay began."""
         self._bodies: list[bytes] = []
         """The beginning of a message."""
@@ -102,7 +102,7 @@ class Follower:
         last = self.last
         if last is None:
             return True
-        return record.seq == last.seq + 1 and (record.cluster == last.cluster or record.base == self._began)
+        return record.seq == last.seq + 1 and (record.cluster == last.cluster or record.base == self.began)
 
     async def _begin(self, head: Record) -> Sequence[Record]:
         """The first records of the last whole copy."""
@@ -117,7 +117,7 @@ class Follower:
                 f"the journal lacks record {head.base}, with which its last copy begins; if it comes from a "
                 "dump, wait until that is restored whole, or restore another one"
             )
-        self._began = head.base
+        self.began = head.base
         return records
 
     def _saw(self, record: Record, *, only_compare: bool = False) -> None:

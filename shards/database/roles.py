@@ -256,6 +256,9 @@ class Roles:
         if self.problem or cache is None or head != last:
             return None
         if not follower.is_whole:
+            if follower.began != head.base:  # A failover has lost the end of the copy that it was loading.
+                follower.reset()
+                return None
             raise Incompatible("the journal's last copy is not whole: restore a backup")
         takeover = Record(head.seq + 1, self._random.randbytes(16), head.cluster, head.base, look.timeline)
         try:

@@ -219,6 +219,29 @@ def test_a_standby_that_saw_an_unreplicated_record_objects_even_to_a_lossless_fa
     assert "has lost records that n2 has seen" in stage.roles(stage.second).problem
 
 
+@pytest.mark.long("seeds")
+def test_a_process_loads_the_former_copy_if_a_failover_loses_the_end_of_its_own(new_stage):
+    stage = new_stage(is_lossless=True, turn_bytes=1000, ballast_bytes=20_000)
+    server, append, since = stage.server, stage.server.append, stage.server.since
+    stage.cluster.crash(stage.second)
+
+    def appending(record, *given):
+        stage.cluster.conditions.stalls = int(record.base != server.head.base)
+        append(record, *given)
+
+    def reading(*given):
+        server.since = since
+        server.fail_over(server.replicated)
+        return since(*given)
+
+    server.append = appending
+    stage.until(lambda: stage.cluster.conditions.stalls)  # The end of a copy is visible, and not replicated.
+    stage.cluster.crash(stage.first)
+    stage.cluster.conditions.stalls, server.append, server.since = 0, append, reading
+    stage.cluster.restart(stage.second, is_new=False)
+    assert stage.call(stage.client(stage.second).counter("count").get()) == 1
+
+
 def test_a_witness_of_a_lost_takeover_keeps_the_former_writer_from_serving(new_stage):
     stage = new_stage()
     stage.lose_a_takeover()
