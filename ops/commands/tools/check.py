@@ -17,7 +17,9 @@ from quorate.ops.cli.program import App, Parameter
 from quorate.ops.cli.tables import printable
 
 app: Final = App("check", help="Check a computer, a stopped node's data, or a recorded history.")
-app.command(".tools.check_machine:perf", name="perf", help="Check whether this computer or a database is fit.")
+app.command(
+    ".tools.check_machine:perf", name="perf", help="Check whether this computer or a database is fit."
+)
 app.command(".tools.check_machine:data", name="data", help="Verify the checksums of a stopped node's data.")
 
 ROWS_MAX: Final = 20

@@ -1,4 +1,4 @@
-"""``quorate check perf`` checks a computer or a database, ``quorate check data`` the data of a stopped node."""
+"""``quorate check perf`` checks a computer or a database, ``check data`` the data of a stopped node."""
 
 from __future__ import annotations
 
