@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.mutations import (
     batches,
+    databases,
     elections,
     freshness,
     key_spaces,
@@ -23,7 +24,7 @@ from tests.mutations.registry import MUTATIONS, Mutation, Patch, planted
 __all__ = ["MUTATIONS", "PARTS", "Mutation", "Patch", "plant", "planted"]
 
 PARTS = (elections, replication, storing, sessions_and_leases, machines, freshness, levels, batches,
-         membership, slot_moves, permits, parties, key_spaces, transactions)
+         membership, slot_moves, permits, parties, key_spaces, transactions, databases)
 """The modules that define the bugs."""
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from quorate.bench.world.outcomes import judge
 from quorate.bench.world.run import Setting, run_seed
@@ -65,6 +65,11 @@ _AWAY: Final = Setting(workloads=("counter", "register"), groups=1, faults=("cra
 
 def _of(name: str) -> Setting:
     return replace(_ALONE, workloads=(name,))
+
+
+def _on_database(*faults: str, **others: Any) -> Seeds:
+    setting = Setting(backend="postgres", nodes=2, replicas=1, groups=1, heal_ms=20_000, faults=faults)
+    return _judged(replace(setting, **others))
 
 
 SUITES: Final[dict[str, Files | Seeds]] = {
@@ -178,6 +183,15 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     "watches-unit": _units("watching", "router_watches", "watching_deletions", "client_watches"),
     "watch": _world(Setting(workloads=("watch",))),
     "watch-log": _world(Setting(workloads=("watch-log", "watch-log-pinned"))),
+    # A cluster on a database.
+    "database-calm": _on_database(),
+    "database-cut-off": _on_database("depose", workloads=("counter", "register", "reads")),
+    "database-deaths": _on_database("failpoint", nodes=3, fault_ms=12_000),
+    "database-errors": _on_database("lost_statements", "stall_replica", "sync_failover"),
+    "database-outages": _on_database("outage"),
+    "database-losses": _on_database("async_failover"),
+    "database-failovers": _on_database("async_failover", "crash_all"),
+    "database-scenes": Files(("tests/simulation/test_database_scenes.py",)),
 }
 """By name."""
 

@@ -1,0 +1,243 @@
+"""Planted bugs in a cluster on a database. The rules are those of ``shards/database/__init__.py``.
+
+PostgreSQL keeps rules 1 and 7 together with the processes. Bugs in its part are planted in its model.
+"""
+
+from __future__ import annotations
+
+import inspect
+import textwrap
+from dataclasses import replace
+from typing import Any
+
+from quorate.bench.world.database import process
+from quorate.bench.world.database.server import Server
+from quorate.shards.database import journal, steps
+from quorate.shards.database.follower import Follower
+from quorate.shards.database.roles import Roles, engine_settings
+from quorate.shards.database.shipping import ShippingStore
+from quorate.shards.database.writer import Writer
+from quorate.shards.store import store_writer
+from tests.mutations.registry import Patch, mutation, swap
+
+_CALM = ("database-calm",)
+_CUT_OFF = ("database-cut-off",)
+_DEATHS = ("database-deaths",)
+_ERRORS = ("database-errors",)
+_FAILOVERS = ("database-failovers",)
+_SCENES = ("database-scenes",)
+
+
+def _edit(patch: Patch, owner: type, name: str, right: str, wrong: str) -> None:
+    """Replaces a piece of a method's source."""
+    method = vars(owner)[name]
+    source = inspect.getsource(method)
+    if source.count(right) != 1:
+        raise ValueError(f"{owner.__name__}.{name} has {right!r} {source.count(right)} times, not once")
+    source = textwrap.dedent(source.replace(right, wrong))
+    made: dict[str, Any] = {}
+    exec(compile(source, f"<planted in {name}>", "exec"), method.__globals__, made)
+    patch.setattr(owner, name, made[name])
+
+
+# --- The rules ----------------------------------------------------------------------------------------
+
+
+@mutation(
+    "append-behind-any-record", "The database takes a record whatever the journal ends with.",
+    rule="rule 1 of the journal", suites=_CUT_OFF,
+)
+def _append_behind_any_record(patch: Patch) -> None:
+    _edit(patch, Server, "append", "head.seq != record.seq - 1 or head.writer != former", "False")
+
+
+@mutation(
+    "takeover-behind-unread-records", "A standby takes over behind records that its cache lacks.",
+    rule="rule 1 of the journal", suites=_SCENES,
+)
+def _takeover_behind_unread_records(patch: Patch) -> None:
+    _edit(patch, Roles, "_take_over", " or head != last", "")
+
+
+@mutation(
+    "reads-wait-for-no-append", "The node answers reads and keepalives without an append.",
+    rule="rule 2 of the journal", suites=(*_SCENES, *_CUT_OFF),
+)
+def _reads_wait_for_no_append(patch: Patch) -> None:
+    def unshared(*given: Any) -> Any:
+        return replace(engine_settings(*given), shares_store=False)
+
+    patch.setattr(process, "engine_settings", unshared)
+
+
+@mutation(
+    "empty-batch-counts-as-synced", "Reads in a round without writes wait only for earlier rounds.",
+    rule="rule 2 of the journal", suites=(*_SCENES, *_CUT_OFF),
+)
+def _empty_batch_counts_as_synced(patch: Patch) -> None:
+    patch.setattr(store_writer, "_have_reads", lambda waits: False)
+
+
+@mutation(
+    "visible-record-counts", "After an error the writer takes visible records for durable, and appends none.",
+    rule="rule 3 of the journal", suites=_ERRORS,
+)
+def _visible_record_counts(patch: Patch) -> None:
+    confirm = Writer.confirm
+
+    async def credulous(self: Writer, timeline: int) -> None:
+        if timeline != self.timeline:
+            await confirm(self, timeline)
+        while self._unsent:
+            self._acknowledge()
+
+    patch.setattr(Writer, "confirm", credulous)
+
+
+@mutation(
+    "node-restarts-from-unsent-steps", "After an outage the node starts before its last steps are committed.",
+    rule="rule 3 of the journal", suites=("database-outages",),
+)
+def _node_restarts_from_unsent_steps(patch: Patch) -> None:
+    _edit(patch, Roles, "_serve", "writer.add(store.take())", "pass")
+
+
+@mutation(
+    "writer-goes-on-behind-a-gap", "A writer that has not kept the lost records goes on without them.",
+    rule="rule 4 of the journal", suites=("database-losses",),
+)
+def _writer_goes_on_behind_a_gap(patch: Patch) -> None:
+    repair = Writer.repair
+
+    async def careless(self: Writer, look: journal.Look) -> int:
+        head = look.head
+        if head.writer == self._last.writer and head.seq < self._before[0]:
+            self._before, self._last, self.acknowledged = (head.seq, head.writer), head, head
+            self._kept.clear()
+            self._unsent.clear()
+            self._kept_bytes = 0
+        return await repair(self, look)
+
+    patch.setattr(Writer, "repair", careless)
+
+
+@mutation(
+    "writer-keeps-no-records", "The writer keeps no records, so it cannot repair a failover.",
+    rule="rule 4 of the journal", suites=_SCENES,
+)
+def _writer_keeps_no_records(patch: Patch) -> None:
+    _edit(patch, Writer, "_acknowledge", "self._kept_bytes > self._kept_max", "self._kept")
+
+
+@mutation(
+    "takeover-after-any-failover", "A standby takes over after a failover that may have lost records.",
+    rule="rule 5 of the journal", suites=_FAILOVERS,
+)
+def _takeover_after_any_failover(patch: Patch) -> None:
+    objection = journal.objection
+    swap(patch, journal, "objection", lambda look, is_lossless: objection(look, True))
+
+
+@mutation(
+    "witnesses-are-ignored", "Processes serve although another has seen more than the journal has.",
+    rule="rule 5 of the journal", suites=_SCENES,
+)
+def _witnesses_are_ignored(patch: Patch) -> None:
+    swap(patch, journal, "witness", lambda look: "")
+
+
+@mutation(
+    "cut-off-node-keeps-its-clients", "A node that cannot reach the database never stops.",
+    rule="rule 6 of the journal", suites=_CUT_OFF,
+)
+def _cut_off_node_keeps_its_clients(patch: Patch) -> None:
+    _edit(patch, Roles, "_ship", "                        return\n", "                        pass\n")
+
+
+@mutation(
+    "deposed-process-keeps-its-cache", "A deposed process follows the journal with its former cache.",
+    rule="rule 6 of the journal", suites=_CUT_OFF,
+)
+def _deposed_process_keeps_its_cache(patch: Patch) -> None:
+    _edit(patch, Roles, "run", "self.follower.reset()", "pass")
+
+
+@mutation(
+    "deposed-writer-keeps-trying", "A writer does not notice a takeover, and retries forever.",
+    rule="rule 6 of the journal", suites=_CUT_OFF,
+)
+def _deposed_writer_keeps_trying(patch: Patch) -> None:
+    _edit(patch, Writer, "repair", 'raise Deposed("another process has taken over")', "return 0")
+
+
+@mutation(
+    "turn-frees-the-last-whole-copy", "A new copy frees all former parts, even after an interrupted copy.",
+    rule="rule 7 of the journal", suites=_DEATHS,
+)
+def _turn_frees_the_last_whole_copy(patch: Patch) -> None:
+    _edit(patch, Server, "_kept", "part[-1] >= needed or ", "")
+
+
+@mutation(
+    "copy-counts-from-its-beginning", "The writer lets the database free the records before a copy that has "
+    "only begun.", rule="rule 7 of the journal", suites=_DEATHS,
+)
+def _copy_counts_from_its_beginning(patch: Patch) -> None:
+    _edit(patch, Writer, "add", "is_whole = ", "is_whole = message.begins_copy or ")
+
+
+# --- Copies and messages ------------------------------------------------------------------------------
+
+
+@mutation(
+    "slice-skips-a-row", "Each slice of a copy begins a row too late.", rule="a copy has the whole store",
+    suites=_CALM,
+)
+def _slice_skips_a_row(patch: Patch) -> None:
+    _edit(patch, ShippingStore, "copy_slice", "following = family, key", r'following = family, key + b"\0"')
+
+
+@mutation(
+    "copy-lacks-the-notes", "A copy leaves out the notes of log time.", rule="a copy has the whole store",
+    suites=_CALM,
+)
+def _copy_lacks_the_notes(patch: Patch) -> None:
+    _edit(patch, ShippingStore, "begin_copy", "bytes(self.cache.notes.data)", 'b""')
+
+
+@mutation(
+    "new-cache-skips-batches-within-a-copy", "A new cache ignores the batches between a copy's slices.",
+    rule="a copy has the whole store", suites=_CALM,
+)
+def _new_cache_skips_batches_within_a_copy(patch: Patch) -> None:
+    write = Follower._write
+
+    async def choosy(self: Follower, store: Any, step: Any) -> None:
+        if self.is_whole or isinstance(step, steps.Copy):
+            await write(self, store, step)
+
+    patch.setattr(Follower, "_write", choosy)
+
+
+@mutation(
+    "copy-falls-behind", "A copy goes on only by the clock, however much is written meanwhile.",
+    rule="the journal stays within its bound", suites=_CALM,
+)
+def _copy_falls_behind(patch: Patch) -> None:
+    _edit(patch, ShippingStore, "ship", "COPIED_A_BYTE * size + credit", "credit")
+
+
+@mutation(
+    "unfinished-message-is-continued", "A follower joins a dead writer's unfinished message to the next one.",
+    rule="a message counts only once it is whole", suites=_DEATHS,
+)
+def _unfinished_message_is_continued(patch: Patch) -> None:
+    _edit(patch, Follower, "_take", "self._bodies, self.has_resigned = [],", "self.has_resigned =")
+
+
+@mutation(
+    "copy-counts-before-its-last-record", "A copy counts as whole once its last message has begun.",
+    rule="a message counts only once it is whole", suites=_DEATHS,
+)
+def _copy_counts_before_its_last_record(patch: Patch) -> None:
+    _edit(patch, Writer, "add", " and at == len(bodies) - 1", "")
