@@ -1,0 +1,63 @@
+"""The schema is a store format: a dump of each format can be restored, recovered and read."""
+
+import lzma
+import re
+from importlib import resources
+from pathlib import Path
+
+import pytest
+import trio
+
+import quorate
+from quorate.shards.database.postgres import FORMAT
+from tests.compat import everything, types_of_level_3
+from tests.fixtures.make_journal import LARGE, OPTIONS
+from tests.helpers.databases import a_cluster
+from tests.helpers.devprocess import quorate as command
+from tests.helpers.waiting import GUARD_S
+
+FIXTURES = Path(__file__).parents[1] / "fixtures"
+
+
+def dump_of(number):
+    return lzma.decompress((FIXTURES / f"journal_format_{number}.sql.xz").read_bytes()).decode()
+
+
+async def read_everything(url):
+    with trio.fail_after(GUARD_S):
+        async with quorate.connect(url) as client:
+            assert await everything.read(client) == everything.WRITTEN
+            assert await types_of_level_3.read(client) == types_of_level_3.WRITTEN
+            assert [entry[:2] async for entry in client.etcd().range()] == [(b"mode", b"blue")]
+            assert await client.map("cleared").size() == 0
+            assert await client.value("large").get() == LARGE
+            token = await client.value("token").get()
+            assert (await client.lock("held lock").holder()).token == token  # Until its session expires.
+            async with client.lock("lock") as grant:
+                assert grant.token > token
+
+
+@pytest.mark.cluster
+@pytest.mark.parametrize("number", range(1, FORMAT + 1))
+def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_path, number):
+    server.sql("DROP SCHEMA IF EXISTS quorate CASCADE")
+    server.run("psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-d", server.url, stdin=dump_of(number))
+    has_turned, has_long_message, writers = server.sql(
+        "SELECT min(seq) > 1 AND bool_or(body IS NULL), bool_or(substr(body, 1, 1) = '\\x01'), "
+        "count(DISTINCT writer) FROM quorate.journal"
+    ).split("|")
+    assert (has_turned, has_long_message, writers) == ("t", "t", "2")
+    with a_cluster(server.url, tmp_path, *OPTIONS[2:], schema="quorate") as cluster:
+        recovered = command("recover", *cluster.place, "--yes")
+        assert recovered.returncode == 0, recovered.stderr
+        cluster.start(0)
+        trio.run(read_everything, cluster.url)
+
+
+def test_the_dump_of_todays_format_has_todays_functions():
+    """A schema keeps the functions that it was created with. So a change of them needs a new ``FORMAT`` and a
+    migration once the format is released; before that, run ``tests.fixtures.make_journal``."""
+    schema = resources.files("quorate.shards.database").joinpath("schema.sql").read_text()
+    bodies, dump = re.findall(r"(?s)\$\$(.*?)\$\$", schema.replace("@schema@", '"quorate"')), dump_of(FORMAT)
+    assert bodies
+    assert [body for body in bodies if body not in dump] == []
