@@ -83,7 +83,9 @@ def _judge(result: Result, workloads: Sequence[str], folder: Path) -> None:
     verdicts = outcome.verdicts.values()
     result.counts["calls"] = sum(verdict["calls"] for verdict in verdicts)
     result.counts["of unknown outcome"] = sum(verdict["unknown"] for verdict in verdicts)
-    result.counts.update(f"histories {verdict['verdict']}" for verdict in verdicts)
+    for name, verdict in outcome.verdicts.items():
+        said = verdict["verdict"]
+        result.counts["histories valid" if said == "valid" else f"{said} ({name})"] += 1
 
 
 class _Episode:
