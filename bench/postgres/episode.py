@@ -15,7 +15,7 @@ from typing import Final
 
 import trio
 
-from quorate.bench.postgres.faults import REPAIR, TAKEOVER, Fault, Theme
+from quorate.bench.postgres.faults import REPAIR, TAKEOVER, Fault, Theme, async_failover
 from quorate.bench.postgres.server import OWNER
 from quorate.bench.postgres.site import COUNT, WAIT_S, Site
 from quorate.bench.postgres.writing import Writes, check_cluster
@@ -66,6 +66,8 @@ def play(theme: Theme, workloads: Sequence[str], seed: str, seconds: float, fold
             check_cluster(site.processes.url, writes.acknowledged)
             result.counts["takeovers"] = len(site.logged(TAKEOVER)) - 1
             result.counts["records sent again"] = sum(map(int, site.logged(REPAIR)))
+            if site.logged(REPAIR) and async_failover not in theme.faults:
+                result.problems.append("the database lost acknowledged records, which a process sent again")
             result.problems += [f"a process logged {line}" for line in site.logged(r"Traceback.*")]
     except Exception as error:
         cause = first_cause(error)
