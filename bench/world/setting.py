@@ -85,6 +85,7 @@ class Setting:
         left_out = {"clock_jump"} - faults | ({ASYNC_FAILOVER} if random.random() < 0.5 else set())
         return replace(
             setting, backend=backend, nodes=random.choice((2, 3)), replicas=1,
+            heal_ms=300_000,  # Bursts can fill a queue that one client takes minutes to read.
             fault_ms=random.choice((6000, 12_000)), faults=tuple(sorted(DATABASE_KINDS.keys() - left_out)),
         )
 
