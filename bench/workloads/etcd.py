@@ -190,7 +190,7 @@ class EtcdEntryWorkload(Workload):
     NAME = "etcd-entries"
     IS_RECORDED = True
 
-    def __init__(self, name: str = "members") -> None:
+    def __init__(self, name: str = "entries") -> None:
         super().__init__(name)
         self.history = History()
         self._value = 0

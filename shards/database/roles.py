@@ -203,19 +203,23 @@ class Roles:
                 look = self.look
                 if look is None or follower.last is None or asked_ms >= self._look_due_ms:
                     look = await self._report_or_found()
-                    self._set_problem(objection(look, self.settings.is_lossless))
+                problem = objection(look, self.settings.is_lossless)
+                if problem:
+                    self._set_problem(problem)
                 if look.head.timeline == UNFINISHED:
                     await self._host.sleep(RETRY_MS)
                     self._look_due_ms = 0
                     continue
                 if await follower.follow(look.head):
                     heard_ms = now_ms()
+                is_silent = follower.has_resigned or asked_ms - heard_ms >= self.settings.takeover_ms
+                taken = await self._take_over() if is_silent and not (problem or follower.is_behind) else None
+                self._set_problem(problem)  # Only now, or an error that repeats would be logged each time.
+                if taken is not None:
+                    return taken
                 if follower.is_behind:
                     await self._host.sleep(0)
                     continue
-                is_silent = follower.has_resigned or asked_ms - heard_ms >= self.settings.takeover_ms
-                if is_silent and not self.problem and (taken := await self._take_over()):
-                    return taken
                 if follower.is_whole and self.role == LOADING:
                     self._become(STANDBY, "this process is a standby")
                 await self._host.sleep(POLL_MS)
@@ -252,8 +256,7 @@ class Roles:
     async def _take_over(self) -> tuple[Writer, ShippingStore] | None:
         look, follower, settings = await self._report(), self.follower, self.settings
         head, last, cache = look.head, follower.last, follower.cache
-        self._set_problem(objection(look, settings.is_lossless))
-        if self.problem or cache is None or head != last:
+        if objection(look, settings.is_lossless) or cache is None or head != last:
             return None
         if not follower.is_whole:
             if follower.began != head.base:  # A failover has lost the end of the copy that it was loading.
@@ -263,9 +266,10 @@ class Roles:
         takeover = Record(head.seq + 1, self._random.randbytes(16), head.cluster, head.base, look.timeline)
         try:
             await self._journal.append(takeover, head.writer, look.timeline)
-        except JournalError as error:  # Another standby was quicker, or the outcome is unknown.
-            self._host.changed(f"this process could not take over: {error}", False)
-            return None
+        except JournalError:
+            if (await self._report()).head == head:
+                raise
+            return None  # Another standby was quicker, or the answer was lost.
         self.takeovers += 1
         writer = Writer(
             self._journal, head.writer, takeover, look.timeline, settings.kept_bytes, settings.body_bytes

@@ -137,7 +137,11 @@ class ShippingStore:
             self._position = following
             return True
         self._add(steps.Copied(self._copied), ENDS_COPY)
-        self._position, self.cache.copy_bytes, self.cache.written_bytes = None, self._copied, 0
+        cache = self.cache
+        # The journal keeps the former copy until the next one begins. After a large deletion that is at once.
+        has_shrunk = cache.copy_bytes > 2 * self._copied + self._turn_bytes // 4
+        cache.written_bytes = self._turn_bytes + self._copied if has_shrunk else 0
+        self._position, cache.copy_bytes = None, self._copied
         return False
 
     def _add(self, step: object, mark: int = ORDINARY) -> int:

@@ -263,3 +263,15 @@ def test_without_a_witness_a_lost_takeover_is_unsafe_as_the_manual_says(new_stag
     stage.lose_a_takeover()
     with pytest.raises(InvariantViolation, match=r"n1 serves from .* lacks the acknowledged record"):
         stage.run(5 * TAKEOVER_MS)
+
+
+def test_the_journal_frees_a_large_copy_soon_after_the_store_has_shrunk(new_stage):
+    stage = new_stage()
+    cache = stage.roles(stage.first).follower.cache
+    store = stage.cluster.processes[stage.first]._store
+    cache.copy_bytes = 100 << 20  # As if the last copy had been before a large deletion.
+    store.begin_copy()
+    stage.until(lambda: cache.copy_bytes < 100 << 20)
+    stage.run(500)
+    base = stage.server.head.base
+    stage.until(lambda: stage.server.head.base > base)
