@@ -38,6 +38,7 @@ async def read_everything(url):
 
 
 @pytest.mark.cluster
+@pytest.mark.long("releases")
 @pytest.mark.parametrize("number", range(1, FORMAT + 1))
 def test_a_dump_of_each_format_is_recovered_with_all_its_contents(server, tmp_path, number):
     server.sql("DROP SCHEMA IF EXISTS quorate CASCADE")
