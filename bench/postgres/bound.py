@@ -19,6 +19,7 @@ from quorate.bench.postgres.server import Postgres
 from quorate.bench.postgres.site import QUICK, some_ports
 from quorate.bench.postgres.writing import Writes, check_cluster
 from quorate.router.client.client import connect
+from quorate.shards.monitoring.database import journal_bound
 
 MIB: Final = 1 << 20
 GROUPS: Final = 2
@@ -121,7 +122,7 @@ class Peak(NamedTuple):
     @property
     def bound(self) -> int:
         """What ``docs/postgres.md`` states."""
-        return (6 * self.sample.store_bytes + 200 * MIB) * (2 if self.phase in PHASES else 1)
+        return journal_bound(self.sample.store_bytes) * (2 if self.phase in PHASES else 1)
 
     @property
     def share(self) -> float:

@@ -20,7 +20,7 @@ import trio
 
 from quorate.primitives.errors import MachineMissing
 from quorate.primitives.levels import LEVEL_OF_CHANGES
-from quorate.primitives.types.machine.machine_loading import BadMachine, known_versions, load
+from quorate.primitives.types.machine.machine_loading import known_versions
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.router.addresses import numeric_address
 from quorate.router.links.link import ByteLink
@@ -68,6 +68,7 @@ from quorate.shards.process.config import (
     StartError,
     address_text,
     credentials_of,
+    load_machines,
     reason_to_stop,
     text_address,
 )
@@ -126,7 +127,7 @@ async def run_node(
     Their messages are one line. Bugs, such as an ``InvariantViolation``, are raised unchanged.
     """
     platform = platform or SystemPlatform()
-    _load_machines(config)
+    load_machines(config.machines)
     if config.owns_process:
         raise_descriptor_limit()  # Before the store opens, which uses the limit.
     try:
@@ -154,7 +155,7 @@ async def run_node(
 async def prepare_node(config: NodeConfig, network: Network) -> None:
     """For a process that runs the node later: raises :class:`StartError` now for what would keep it from
     starting, and loads the modules that it needs, so that it then starts at once."""
-    _load_machines(config)
+    load_machines(config.machines)
     credentials_of(config)
     for is_needed, module in (
         (config.etcd, "etcd.gateway"), (config.grpc, "node.grpc_port"),
@@ -184,14 +185,6 @@ async def serve_operators(config: NodeConfig, standby: OnDatabase) -> None:
         if config.health is not None:
             hosts = host_names(config.advertise[0], config.health[0])
             nursery.start_soon(HttpPort(None, hosts, only_health=True, standby=standby).run, health)
-
-
-def _load_machines(config: NodeConfig) -> None:
-    for module in config.machines:
-        try:
-            load(module)
-        except BadMachine as error:
-            raise StartError(f"--machine {module}: {error}") from error
 
 
 async def _run(

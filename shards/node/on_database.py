@@ -198,11 +198,13 @@ class _Host:
             self._cache.note_seen(seen)
 
 
-class _Platform(SystemPlatform):
-    """This computer, with the journal in place of the disk."""
+class _Platform:
+    """See :class:`quorate.shards.node.platform.Platform`: this computer, with the journal as its disk."""
 
     def __init__(self, tenure: _Tenure, process: DatabaseProcess) -> None:
-        super().__init__()
+        system = SystemPlatform()
+        self.network, self.clock, self.random = system.network, system.clock, system.random
+        self.salt, self.usage = system.salt, system.usage
         self._tenure: Final = tenure
         self._process: Final = process
 

@@ -9,6 +9,7 @@ import pytest
 import quorate.blocking
 import quorate.testing
 from quorate.bench.nodes.process import NodeProcess
+from quorate.bench.workloads.machine import Tally
 from tests.helpers.databases import a_cluster, a_server
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -98,6 +99,21 @@ def test_an_interrupted_recovery_lets_no_process_serve(cluster, server):
     done("recover", *cluster.place, "--yes")
     with quorate.blocking.connect(cluster.url) as client:
         assert next_token(client) > token
+
+
+@pytest.mark.long("faults")
+def test_recover_applies_the_last_calls_of_a_users_machine(cluster):
+    machine = "--machine", Tally.__module__
+    cluster.start(0, *machine)
+    with quorate.blocking.connect(cluster.url) as client:
+        client.machine("tally", kind=Tally).call("add", 3)
+        cluster.end(0, signal.SIGKILL)  # Usually before the state is written.
+        without = command("recover", *cluster.place, "--yes")
+        assert without.returncode == 0 or "again, with the nodes' --machine" in without.stderr
+        done("recover", *cluster.place, *machine, "--yes")
+        cluster.start(0, *machine)
+    with quorate.blocking.connect(cluster.url) as client:
+        assert client.machine("tally", kind=Tally).call("add", 4) == 7
 
 
 class DiskSnapshot:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 import time
@@ -17,10 +18,12 @@ from quorate.ops.cli.output import Column, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
+from quorate.primitives.errors import MachineMissing
 from quorate.router.lineage import successor_id
 from quorate.shards.offline.recovering import Remains, Survivor
 from quorate.shards.peers.membership import decode_admission, encode_admission
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
+from quorate.shards.process.config import StartError, load_machines
 from quorate.shards.store.directory import DirectoryRefused, StoreDirectory, node_of
 from quorate.shards.store.rocks import RocksStore
 
@@ -36,7 +39,9 @@ _COLUMNS: Final = (
 def recover(
     directory: Annotated[Path | None, Parameter(metavar="DIR")] = None, /, *,
     also: Annotated[Sequence[Path], Parameter(metavar="DIR", read=Path, repeats=True)] = (),
-    database: DatabaseUrl | None = None, database_schema: Schema | None = None, yes: Flag = False,
+    database: DatabaseUrl | None = None, database_schema: Schema | None = None,
+    machine: Annotated[Sequence[str], Parameter(metavar="MODULE", read=str, repeats=True)] = (),
+    yes: Flag = False,
 ) -> int:
     """Make a surviving node the whole cluster, after the majority was lost for good.
 
@@ -61,15 +66,29 @@ def recover(
         Instead of a directory: the URL of a PostgreSQL database. Default without DIR: QUORATE_DATABASE.
     database_schema
         The cluster's schema in it. Default: quorate.
+    machine
+        Module with state machines of your own, as for `quorate serve`. May be repeated.
     yes
         Do not ask.
     """
     place = directory_or_database(directory, database, database_schema, also=also)
-    if not isinstance(place, Path):
+    if machine:
+        sys.path.insert(0, os.getcwd())  # Machines are found where `python` would find them.
+    try:
+        load_machines(machine)
+        if isinstance(place, Path):
+            return _recover_directory(place, also, yes=yes)
         return _recover_database(*place, yes=yes)
+    except StartError as error:
+        raise Failure(str(error)) from None
+    except MachineMissing as error:
+        raise Failure(f"{error}; run `quorate recover` again, with the nodes' --machine") from None
+
+
+def _recover_directory(directory: Path, also: Sequence[Path], *, yes: bool) -> int:
     try:
         with ExitStack() as opened:
-            own, store = opened.enter_context(_opened(place))
+            own, store = opened.enter_context(_opened(directory))
             others = {str(other): opened.enter_context(_opened(other)) for other in also}
             incarnation = _recover(own, store, others, yes=yes)
     except (DirectoryRefused, StoreDamaged, StoreFailed) as error:
