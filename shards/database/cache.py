@@ -9,6 +9,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import shutil
 import struct
@@ -49,6 +50,9 @@ class CacheDirectory:
         _check_is_cache(self.path)
         self._lock: Final = lock_directory(self.path)
         self._mark: Final = NotesFile(self.path / CACHE_MARK)
+        self._pin: Final = os.open(self.path, os.O_RDONLY)
+        with suppress(OSError):  # systemd-tmpfiles spares a locked directory, however old its files are.
+            fcntl.flock(self._pin, fcntl.LOCK_SH | fcntl.LOCK_NB)
         self._opened: tuple[StoreDirectory, RocksStore] | None = None
 
     @property
@@ -62,7 +66,10 @@ class CacheDirectory:
         return Record(seq, writer, cluster, 0, 0)
 
     def note_seen(self, seen: Record) -> None:
-        """Keeps a record's name for the next start, without a sync."""
+        """Keeps a record's name for the next start, without a sync. Raises :class:`StoreFailed`, also if the
+        directory is gone: a standby at rest would otherwise notice that only when it takes over."""
+        if not is_cache(self.path) or (self._opened is not None and not (self.path / "rows").is_dir()):
+            raise StoreFailed(f"{self.path} was deleted; if a program cleans such directories, name a --data")
         content = _SEEN.pack(seen.seq, seen.writer, seen.cluster)
         self._mark.write(0, crc32c(content).to_bytes(_CRC_BYTES, "big") + content)
 
@@ -85,6 +92,7 @@ class CacheDirectory:
         """Discards the store, and a temporary directory."""
         self._discard()
         self._mark.close()
+        os.close(self._pin)
         if self._is_temporary:
             shutil.rmtree(self.path, ignore_errors=True)
         self._lock.release()

@@ -185,6 +185,8 @@ class Connection:
         if version < VERSION_MIN:
             self.disconnect()
             raise Refused(self._text(f"the server runs PostgreSQL {version}; use {VERSION_MIN} or later"))
+        if connection.info.parameter_status("standard_conforming_strings") != "on":
+            self.run(b"SET standard_conforming_strings = on")  # pgbouncer keeps this setting for its client.
         return connection
 
     def _open(self, opened: Future[psycopg.Connection[Any]]) -> None:
@@ -198,6 +200,8 @@ class Connection:
         good."""
         try:
             return psycopg.connect(self._conninfo, autocommit=True)
+        except psycopg.ProgrammingError as error:  # A bad value in the URL.
+            raise Refused(self._text(str(error))) from None
         except psycopg.Error as error:
             said = re.sub(r"^(connection (failed|is bad): )+", "", str(error))
             is_timeout = isinstance(error, psycopg.errors.ConnectionTimeout)

@@ -75,6 +75,9 @@ class Report(NamedTuple):
     """The age of the first record that its cache lacked. The database adds this field and the next."""
     silent_ms: int = 0
     """The age of the report."""
+    ports: str = ""
+    """What standbys need to pass connections on to it, as a JSON object. It follows the address in its
+    column, after a space."""
 
 
 class Look(NamedTuple):

@@ -84,6 +84,8 @@ class PostgresJournal:
         run(b"COMMIT")
 
     async def look(self, report: Report | None = None, forget: Sequence[bytes] = ()) -> Look:
+        if report is not None and report.ports:
+            report = report._replace(address=f"{report.address} {report.ports}", ports="")
         values = [json.dumps(one, default=bytes.hex).encode() for one in (report, list(forget))]
         [[answer]] = self._run(self._look, values)
         seq, writer, cluster, base, written_on, age_ms, timeline, is_copy, size, reports = json.loads(answer)
@@ -106,4 +108,5 @@ class PostgresJournal:
 
 def _report(fields: list[Any]) -> Report:
     fields[0], fields[6] = bytes.fromhex(fields[0]), bytes.fromhex(fields[6])
-    return Report(*fields)
+    fields[2], _, ports = fields[2].partition(" ")
+    return Report(*fields)._replace(ports=ports)

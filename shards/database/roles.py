@@ -68,6 +68,8 @@ class RoleSettings:
     after the database has failed for this time."""
     is_lossless: bool = False
     """Whether the operator has declared that failovers of the database lose nothing."""
+    ports: str = ""
+    """See :class:`~quorate.shards.database.journal.Report`."""
     turn_bytes: int = 64 << 20
     slice_bytes: int = SLICE_BYTES
     kept_bytes: int = KEPT_BYTES
@@ -161,7 +163,7 @@ class Roles:
         report = Report(
             self.id, settings.name, settings.address, self.role, settings.release, LEVEL,
             bytes(16) if seen is None else seen.cluster, 0 if seen is None else seen.seq,
-            0 if last is None else last.seq,
+            0 if last is None else last.seq, ports=settings.ports,
         )
         gone = [] if former is None else [
             one.id for one in former.reports
@@ -320,9 +322,11 @@ class Roles:
                     await self._check_witnesses(writer, writer.timeline)
             except JournalError as error:
                 self._failed(error)
-                while not await self._settle(writer):
+                while True:
                     if clock.monotonic_ms() >= began_us // 1000 + self.settings.takeover_ms:
-                        return
+                        return  # A standby may be active by now, and another try can take as long again.
+                    if await self._settle(writer):
+                        break
                     await host.sleep(POLL_MS)
                 if wanted is not None:
                     host.synced(wanted)

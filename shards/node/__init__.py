@@ -5,6 +5,7 @@
 - ``server.py``: connections of clients; those of other nodes are in ``shards/peers``
 - ``platform.py``: what a node runs on, real or simulated
 - ``embedding.py``, ``asyncio_node.py``, ``node_thread.py``, ``blocking_embedding.py``: nodes inside programs
+- ``on_database.py``, ``standby_ports.py``, ``rollbacks.py``: a process with ``--database``
 - ``quotas.py``, ``namespace_use.py``, ``stored_bytes.py``: what namespaces use
 - ``way_back.py``, ``cluster_news.py``, ``waiting.py``: nodes that come back, and what they wait for
 - ``expiry.py``, ``spans.py``: tokens that end, and traces

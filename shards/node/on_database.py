@@ -1,7 +1,7 @@
 """Runs a process of a cluster whose data is in a database: a standby, and the node while it is active.
 
 The process's roles (``shards/database/roles.py``) run on a thread of their own. They tell the event loop when
-to start and stop the node. A standby does not listen for clients, so that they go on to the next address.
+to start and stop the node. In between, ``standby_ports.py`` serves the ports for clients.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, aclosing, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Final
@@ -17,6 +17,7 @@ from typing import Final
 import trio
 
 from quorate.primitives.errors import InvariantViolation
+from quorate.router.links.network import Network
 from quorate.shards.database.cache import CacheDirectory
 from quorate.shards.database.connection import Connection
 from quorate.shards.database.journal import Incompatible, Record, Refused, finish
@@ -28,6 +29,7 @@ from quorate.shards.monitoring.build import release
 from quorate.shards.monitoring.database import DatabaseProcess
 from quorate.shards.node.node import RunningNode, prepare_node, run_node, serve_operators
 from quorate.shards.node.platform import NodeStore, SyncDone, SyncFailed, SystemPlatform
+from quorate.shards.node.standby_ports import StandbyPorts, describe_ports
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.process.config import (
     DatabaseConfig,
@@ -37,6 +39,7 @@ from quorate.shards.process.config import (
     StartError,
     address_text,
 )
+from quorate.shards.process.faults import keep_running
 from quorate.shards.process.logs import log
 from quorate.shards.process.tuning import raise_descriptor_limit
 from quorate.shards.store.directory import DirectoryRefused, InUse
@@ -62,11 +65,11 @@ async def run_on_database(
     """
     raise_descriptor_limit()
     platform = SystemPlatform()
+    await prepare_node(config, platform.network)
     settings = RoleSettings(
         config.name, address_text(config.advertise), release(), round(database.takeover_s * 1000),
-        database.is_lossless,
+        database.is_lossless, describe_ports(config),
     )
-    await prepare_node(config, platform.network)
     with ExitStack() as opened:
         try:
             sizes = StoreSettings(cache_bytes=config.store_cache_bytes, owns_process=config.owns_process)
@@ -83,7 +86,8 @@ async def run_on_database(
             nursery.start_soon(_run_roles, roles)
             task_status.started(process)
             try:
-                await host.run(node, process, beside)
+                async with aclosing(StandbyPorts(config, roles)) as ports:
+                    await host.run(node, process, ports, beside)
             finally:
                 connection.hurry(STOP_S)
                 host.is_stopping.set()
@@ -143,18 +147,21 @@ class _Host:
         self.is_stopping: Final = threading.Event()
         """Set when the node has stopped for good."""
 
-    async def run(self, config: NodeConfig, process: DatabaseProcess, beside: Beside) -> None:
-        """Runs the node whenever the roles want it, and serves only operators in between."""
+    async def run(
+        self, config: NodeConfig, process: DatabaseProcess, ports: StandbyPorts, beside: Beside
+    ) -> None:
+        """Runs the node whenever the roles want it, and a standby's ports in between."""
         while True:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(serve_operators, config, process)
+                nursery.start_soon(keep_running, "passing connections on", ports.run)
                 tenure = await self._starts.receive()
                 nursery.cancel_scope.cancel()
             node = replace(config, engine=engine_settings(config.engine, tenure.cluster))
             try:
                 with tenure.scope:
                     async with trio.open_nursery() as nursery:
-                        run = partial(run_node, node, platform=_Platform(tenure, process))
+                        run = partial(run_node, node, platform=_Platform(tenure, process, ports))
                         nursery.start_soon(beside, await nursery.start(run))
             finally:
                 tenure.has_ended.set()
@@ -201,9 +208,9 @@ class _Host:
 class _Platform:
     """See :class:`quorate.shards.node.platform.Platform`: this computer, with the journal as its disk."""
 
-    def __init__(self, tenure: _Tenure, process: DatabaseProcess) -> None:
+    def __init__(self, tenure: _Tenure, process: DatabaseProcess, network: Network) -> None:
         system = SystemPlatform()
-        self.network, self.clock, self.random = system.network, system.clock, system.random
+        self.network, self.clock, self.random = network, system.clock, system.random
         self.salt, self.usage = system.salt, system.usage
         self._tenure: Final = tenure
         self._process: Final = process

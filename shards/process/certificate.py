@@ -78,7 +78,7 @@ def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
     None if it names all. Raises :class:`CertificateError`."""
     path = _path(files)
     names = _read(path, Certificate.hosts)
-    missing = [host for host in dict.fromkeys(hosts) if not _is_named(host, names)]
+    missing = [host for host in dict.fromkeys(hosts) if not is_named(host, names)]
     if not missing:
         return None
     options = " ".join(f"--host {host}" for host in missing)
@@ -88,7 +88,13 @@ def naming_warning(files: Tls, hosts: Iterable[str]) -> str | None:
     )
 
 
-def _is_named(host: str, names: Iterable[str]) -> bool:
+def hosts_of(files: Tls) -> list[str]:
+    """The hosts that a node's certificate names. Raises :class:`CertificateError`."""
+    return list(_read(_path(files), Certificate.hosts))
+
+
+def is_named(host: str, names: Iterable[str]) -> bool:
+    """Whether a certificate with these names is valid for a host."""
     number = numeric_address(host)
     if number is not None:
         return str(number) in names

@@ -151,7 +151,7 @@ def _witnesses_are_ignored(patch: Patch) -> None:
     rule="rule 6 of the journal", suites=_CUT_OFF,
 )
 def _cut_off_node_keeps_its_clients(patch: Patch) -> None:
-    _edit(patch, Roles, "_ship", "                        return\n", "                        pass\n")
+    _edit(patch, Roles, "_ship", "return  #", "pass  #")
 
 
 @mutation(

@@ -162,3 +162,9 @@ def test_the_directory_of_a_raft_node_is_never_taken_for_a_cache(cluster, tmp_pa
     assert "has other files" in refused(cluster.launch(0, "--data", str(tmp_path)))
     cluster.running.clear()
     assert {path: path.stat().st_mtime_ns for path in data.rglob("*")} == before
+
+
+def test_a_bad_value_in_the_url_is_refused(cluster, server):
+    url = f"{server.url}?connect_timeout=soon"
+    assert "connect_timeout: 'soon'" in refused(cluster.launch(0, database=url))
+    cluster.running.clear()

@@ -91,3 +91,23 @@ def test_a_node_without_a_database_loads_none_of_it():
         [sys.executable, "-P", "-c", program], env=environment(), capture_output=True, text=True, check=True
     )
     assert done.stdout == "[]\n"
+
+
+@pytest.mark.long("faults")
+def test_a_standby_whose_cache_is_deleted_ends_at_once_and_not_at_its_takeover(cluster, tmp_path):
+    cluster.start(0)
+    standby = cluster.start(1, "--data", str(tmp_path / "cache"))
+    (tmp_path / "cache").rename(tmp_path / "deleted")
+    assert standby.process.wait(GUARD_S) == 1
+    assert "was deleted" in standby.said()
+
+
+@pytest.mark.long("faults")
+def test_a_server_that_takes_backslashes_for_escapes_keeps_a_journal(cluster, server):
+    url = f"{server.url}?options=-c%20standard_conforming_strings%3Doff"
+    cluster.start(0, database=url)
+    cluster.start(1, database=url)
+    with quorate.blocking.connect(cluster.url) as client:
+        cluster.end(0, signal.SIGKILL)  # The first append of each second looks for parts to free.
+        assert client.counter("visits").add(1) == 1
+        assert client.status()["database"]["errors"] == 0

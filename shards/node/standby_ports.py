@@ -1,0 +1,204 @@
+"""A standby's ports for clients. It passes their connections on to the active process, byte for byte.
+
+A connection is accepted only once the active process has answered. Until then it waits in the listener's
+queue, and the node gets that listener if this process takes over. So programs that start during a takeover
+wait for it. And clients of gRPC stay connected to a standby: if it refused them, they would wait up to two
+minutes before they try it again.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+import resource
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+import trio
+
+from quorate.router.addresses import numeric_address
+from quorate.router.links.dialing import limit_silence, plain_reason
+from quorate.router.links.network import SYSTEM, SystemNetwork, open_stream
+from quorate.shards.database.journal import Report
+from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
+from quorate.shards.process.certificate import hosts_of, is_named
+from quorate.shards.process.config import Address, NodeConfig, StartError, address_text, text_address
+from quorate.shards.process.logs import log
+
+LOOK_S: Final = 0.05
+"""How often a standby checks which process is active, and tries again to reach it."""
+DIAL_S: Final = 1.0
+_CHUNK_BYTES: Final = 256 << 10
+_Listeners = Sequence[trio.abc.Listener[Any]]
+
+
+def _services(config: NodeConfig) -> dict[str, Address]:
+    """Where a process listens, by the name of what it serves there."""
+    found = {f"etcd {namespace}".strip(): address for address, namespace in config.etcd}
+    found.update((name, one) for name, one in (("grpc", config.grpc), ("clients", config.listen)) if one)
+    return found
+
+
+def describe_ports(config: NodeConfig) -> str:
+    """What standbys need to pass connections on to this process, as JSON. Raises :class:`StartError`."""
+    ports = {}
+    for name, (host, port) in _services(config).items():
+        number = numeric_address(host)
+        is_any = number is not None and number.is_unspecified
+        ports[name] = address_text((config.advertise[0] if is_any else host, port))
+    ports["clients"] = address_text(config.advertise)
+    try:
+        return json.dumps({"ports": ports, "hosts": None if config.tls is None else hosts_of(config.tls)})
+    except ValueError as error:
+        raise StartError(str(error)) from error
+
+
+class StandbyPorts(SystemNetwork):
+    """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
+
+    __slots__ = ("_config", "_listeners", "_own", "_roles", "_room", "_warned")
+
+    def __init__(self, config: NodeConfig, roles: Roles) -> None:
+        self._config: Final = config
+        self._roles: Final = roles
+        self._own: Final[dict[str, str]] = json.loads(roles.settings.ports)["ports"]
+        self._listeners: Final[dict[Address, _Listeners]] = {}
+        files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        self._room = math.inf if files == resource.RLIM_INFINITY else files // 4
+        """How many more connections may be passed on. Each takes two descriptors; the cache needs some."""
+        self._warned: Final[dict[str, str]] = {}
+
+    async def listen(self, host: str, port: int) -> _Listeners:
+        return self._listeners.pop((host, port), None) or await super().listen(host, port)
+
+    async def aclose(self) -> None:
+        """Closes the listeners that the node has not taken."""
+        for address in list(self._listeners):
+            await self._close(address)
+
+    async def run(self) -> None:
+        """Serves the ports until cancelled, and leaves them open."""
+        async with trio.open_nursery() as nursery:
+            for name, address in _services(self._config).items():
+                nursery.start_soon(self._serve, name, address)
+
+    def _active(self) -> Report | None:
+        """The last process that has taken over, as far as the reports tell. It may have died since."""
+        look = self._roles.look
+        reports = [] if look is None else [
+            one for one in look.reports if one.role == ACTIVE and one.cluster == look.head.cluster
+        ]
+        return max(reports, key=lambda one: one.seen, default=None)
+
+    def _target(self, name: str) -> tuple[bytes, Address | None] | None:
+        """The active process and its address for a service. Without an address, connections wait for a
+        takeover. None if the port is to refuse them, so that clients go on to another address."""
+        roles, active = self._roles, self._active()
+        if roles.problem or roles.role not in (STANDBY, ACTIVE):
+            return None
+        if active is None or roles.role == ACTIVE:
+            return b"", None
+        told = json.loads(active.ports or "{}")
+        address, hosts = told.get("ports", {}).get(name), told.get("hosts")
+        own_host = self._config.advertise[0]
+        if address == self._own[name]:  # A former start of this process, or loopback on another computer.
+            return (b"", None) if active.silent_ms > 2 * LOOK_MS else None
+        if address is None:
+            reason = "it names no such port"
+        elif (hosts is None) != (self._config.tls is None):
+            reason = "only one of the two uses TLS"
+        elif hosts is not None and not is_named(own_host, hosts):
+            reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
+        else:
+            return active.id, text_address(address)
+        self._warn(name, f"{active.name} is active, but {reason}")
+        return None
+
+    async def _serve(self, name: str, address: Address) -> None:
+        while True:
+            target = self._target(name)
+            async with trio.open_nursery() as nursery:
+                if target is None:
+                    await self._close(address)
+                elif address not in self._listeners:
+                    try:
+                        self._listeners[address] = await SYSTEM.listen(*address)
+                    except OSError as error:
+                        self._warn(name, f"cannot listen at {address_text(address)}: {plain_reason(error)}")
+                        await trio.sleep(DIAL_S)
+                        continue
+                if target is not None and target[1] is not None:
+                    for listener in self._listeners[address]:
+                        nursery.start_soon(self._accept, name, listener, target[1], nursery.start_soon)
+                while self._target(name) == target:  # noqa: ASYNC110 - another thread changes it
+                    await trio.sleep(LOOK_S)
+                nursery.cancel_scope.cancel()  # A frozen process would keep its connections.
+
+    async def _accept(
+        self, name: str, listener: Any, target: Address, start: Callable[..., None]
+    ) -> None:
+        patience_s, due_s = self._roles.settings.takeover_ms / 1000 + 2 * DIAL_S, math.inf
+        while True:
+            await trio.lowlevel.wait_readable(listener.socket)
+            try:
+                if self._room <= 0:
+                    raise OSError("this standby has too many connections")
+                onward = await open_stream(*target, DIAL_S)
+            except OSError as error:
+                due_s = min(due_s, trio.current_time() + patience_s)
+                if trio.current_time() < due_s:
+                    await trio.sleep(LOOK_S)
+                    continue
+                self._warn(name, f"{address_text(target)}: {plain_reason(error)}")  # No takeover has come.
+                while (client := await _waiting(listener)) is not None:
+                    client.socket.close()
+                continue
+            due_s, client = math.inf, None
+            try:
+                client = await _waiting(listener)
+            finally:
+                if client is None:
+                    onward.socket.close()
+            if client is not None:
+                self._room -= 1
+                start(self._pass_on, client, onward)
+
+    async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream) -> None:
+        try:
+            with client.socket, onward.socket:
+                limit_silence(client)
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(_copy, client, onward)
+                    await _copy(onward, client)
+                    nursery.cancel_scope.cancel()
+        finally:
+            self._room += 1
+
+    async def _close(self, address: Address) -> None:
+        for listener in self._listeners.pop(address, ()):
+            await trio.aclose_forcefully(listener)
+
+    def _warn(self, name: str, reason: str) -> None:
+        if self._warned.get(name) != reason:
+            self._warned[name] = reason
+            log.warning("this standby cannot pass connections on", port=name, reason=reason)
+
+
+async def _waiting(listener: trio.SocketListener) -> trio.SocketStream | None:
+    """The next connection in a listener's queue; None if there is none, or no descriptor for it."""
+    with trio.move_on_after(LOOK_S):
+        try:
+            return await listener.accept()
+        except OSError:
+            await trio.sleep_forever()
+    return None
+
+
+async def _copy(source: trio.SocketStream, sink: trio.SocketStream) -> None:
+    """Copies bytes until an end has gone, which the other end then learns."""
+    with suppress(trio.BrokenResourceError):
+        while data := await source.receive_some(_CHUNK_BYTES):
+            await sink.send_all(data)
+    with suppress(trio.BrokenResourceError):
+        await sink.send_eof()

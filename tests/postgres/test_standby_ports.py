@@ -1,0 +1,134 @@
+"""A standby passes clients on to the active process, and keeps them waiting for a takeover."""
+
+import signal
+import socket
+from contextlib import closing
+
+import pytest
+
+import quorate.blocking
+from quorate.bench.postgres.relay import Relay
+from quorate.bench.postgres.server import url_of
+from quorate.ops.cli import app
+from tests.helpers.devprocess import free_port
+from tests.helpers.waiting import GUARD_S, wait_until
+from tests.languages.api import Api
+from tests.postgres.test_all_ports import KEY, etcd
+
+pytestmark = pytest.mark.cluster
+slow = pytest.mark.long("faults")
+
+
+def dial(address):
+    """A connection, or None if the port refuses."""
+    host, port = address.split(":")
+    try:
+        return socket.create_connection((host, int(port)), GUARD_S)
+    except ConnectionRefusedError:
+        return None
+
+
+def listens(address):
+    connection = dial(address)
+    if connection is not None:
+        connection.close()
+    return connection is not None
+
+
+def through(cluster, number):
+    """A client that is given one address."""
+    wait_until(lambda: listens(cluster.addresses[number]))
+    return quorate.blocking.connect(f"quorate://{cluster.addresses[number]}")
+
+
+def test_each_port_of_a_standby_leads_to_the_active_process_and_serves_after_its_death(cluster):
+    port, large = free_port(4), bytes(range(250)) * 4000
+    for number in range(2):
+        ports = "--etcd", f"127.0.0.1:{port + number}", "--grpc", f"127.0.0.1:{port + 2 + number}"
+        cluster.start(number, *ports)
+    wait_until(lambda: all(listens(f"127.0.0.1:{one}") for one in (port + 1, port + 3)))
+    with through(cluster, 1) as client:
+        assert client.status()["database"]["name"] == "p0"
+        client.value("large").set(large)
+        assert client.value("large").get() == large
+    etcd(port + 1, "put", {"key": KEY, "value": KEY})
+    with Api(f"127.0.0.1:{port + 3}", "").open() as api:
+        api.call("Map.Put", "users", key=b"ak", value=b"\x01")
+
+    cluster.end(0, signal.SIGKILL)
+    assert etcd(port + 1, "range", {"key": KEY})["kvs"][0]["value"] == KEY  # One try, before the takeover.
+
+
+@slow
+def test_a_command_that_starts_during_a_takeover_waits_for_it(cluster):
+    cluster.start(0)
+    cluster.start(1)
+    wait_until(lambda: listens(cluster.addresses[1]))
+    cluster.end(0, signal.SIGKILL)
+    assert app.run(["counter", "add", "visits", "1", "--url", cluster.url]) == 0
+
+
+@slow
+def test_both_standbys_end_their_connections_to_a_frozen_process(cluster):
+    for number in range(3):
+        cluster.start(number)
+    wait_until(lambda: all(map(listens, cluster.addresses)))
+    frozen = cluster.running[0].process
+    frozen.send_signal(signal.SIGSTOP)
+    with closing(dial(cluster.addresses[1])) as first, closing(dial(cluster.addresses[2])) as second:
+        assert first.recv(1) == second.recv(1) == b""
+    active = cluster.active(besides=0)
+    with through(cluster, 3 - active) as client:
+        assert client.status()["database"]["name"] == f"p{active}"
+
+
+@slow
+def test_a_standby_that_cannot_reach_the_active_process_says_so_and_lets_nobody_wait_for_good(cluster):
+    cluster.start(0, "--advertise", f"127.0.0.1:{free_port(1)}")
+    cluster.start(1)
+    wait_until(lambda: listens(cluster.addresses[1]))
+    with closing(dial(cluster.addresses[1])) as connection:
+        assert connection.recv(1) == b""
+    cluster.wait_for_log(1, "cannot pass connections on")
+
+
+@slow
+def test_a_standby_without_its_database_refuses_clients_until_it_has_it_again(cluster, server):
+    cluster.start(0)
+    with closing(Relay(server.port)) as relay:
+        cluster.start(1, database=url_of(relay.port))
+        wait_until(lambda: listens(cluster.addresses[1]))
+        relay.hold()
+        wait_until(lambda: not listens(cluster.addresses[1]))
+        relay.heal()
+        with through(cluster, 1) as client:
+            assert client.counter("visits").add(1) == 1
+
+
+@slow
+@pytest.mark.parametrize(("hosts", "reason"), [
+    (["127.0.0.1", "127.0.0.2"], None), (["127.0.0.1"], "its certificate does not name 127.0.0.2"),
+    (None, "only one of the two uses TLS"),
+])
+def test_with_tls_a_standby_passes_on_only_those_who_can_trust_the_active_process(
+    cluster, tmp_path, hosts, reason
+):
+    def issue(*words):
+        assert app.run(["cert", *words, "--dir", str(tmp_path)]) == 0
+        return [str(tmp_path / name) for name in ("ca.crt", f"{words[-1]}.crt", f"{words[-1]}.key")]
+
+    def flags(name, *named):
+        files = issue("node", *(f"--host={host}" for host in named), name)
+        return [f"--tls-{kind}={file}" for kind, file in zip(("ca", "cert", "key"), files, strict=True)]
+
+    issue("ca")
+    own = cluster.addresses[1]
+    cluster.start(0, *(flags("first", *hosts) if hosts else ()))
+    cluster.start(1, *flags("second", "127.0.0.2"), "--advertise", own.replace(".1:", ".2:"))
+    if reason is not None:
+        cluster.wait_for_log(1, reason)
+        assert not listens(own)
+        return
+    wait_until(lambda: listens(own))
+    with quorate.blocking.connect(f"quorates://{own}", tls=quorate.Tls(*issue("client", "alice"))) as client:
+        assert client.status()["database"]["name"] == "p0"
