@@ -173,7 +173,7 @@ class LoaderArguments:
     pids: tuple[int, ...] = ()
     """The servers' processes, in the order of the nodes, for the load that kills one."""
     health: tuple[str, ...] = ()
-    """The addresses of their health checks, if some are standbys, which do not listen for clients."""
+    """The addresses of their health checks, if some are standbys, which serve no clients themselves."""
 
     def command(self, module: str) -> list[str]:
         """The command line for ``python -m module``."""

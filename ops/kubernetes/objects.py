@@ -168,7 +168,7 @@ class ClusterObjects:
         )
         pods = {"selector": selector(self.name)}
         headless = {**pods, "clusterIP": "None", "publishNotReadyAddresses": True}
-        # Standbys refuse clients, so clients need all addresses. These must outlast an outage of the
+        # Any pod may take over, so clients need all addresses. These must outlast an outage of the
         # database, during which no pod is ready.
         yield self._made("v1", "Service", spec={**(headless if self._database else pods), "ports": [client]})
         nodes = self._made(

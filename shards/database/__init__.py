@@ -9,7 +9,7 @@ The safety rules:
 1. Record *n* enters only behind record *n - 1* of the expected writer. A takeover is an append by a new
    writer. Clocks decide only when to try. (``schema.sql``)
 2. Linearizable reads and keepalives wait for an append that began after they arrived. Otherwise a deposed
-   node would answer them. (``EngineSettings.shares_store``)
+   node would answer them. They need not wait for earlier writes. (``EngineSettings.shares_store``)
 3. After any error, timeout or warning, the writer reads the newest record, sends again what is missing, and
    appends a new record. Only that commit counts: a visible row may not be replicated yet. (``writer.py``)
 4. The writer keeps its latest records, which repair an asynchronous failover. If they do not reach back far

@@ -93,6 +93,12 @@ class Host(Caches, Protocol):
     def synced(self, round_number: int) -> None:
         """Tells the node that this round is durable."""
 
+    def requested(self) -> int | None:
+        """The last round for which the node has requested a sync, if any. It stays for :meth:`wanted`."""
+
+    def proven(self, round_number: int) -> None:
+        """Tells the node that this process was still the active one after it had written this round."""
+
     async def stop_node(self) -> None:
         """Stops the node if it runs, and waits until it no longer uses the store."""
 
@@ -312,14 +318,18 @@ class Roles:
             elif began_us // 1000 < starts_until_ms and not writer.has_unsent:
                 writer.add_empty()
             try:
-                if writer.has_unsent:
-                    await writer.flush()
+                while writer.has_unsent:
+                    began_us, asked = clock.monotonic_us(), host.requested()
+                    await writer.send()
                     self._committed(clock.monotonic_us() - began_us)
+                    if writer.has_unsent:  # Large writes can take longer than a lease lasts.
+                        if asked is not None:
+                            host.proven(asked)
+                        await self._report_if_due(writer)
                 if wanted is not None:
                     host.synced(wanted)
                     wanted = None
-                if began_us // 1000 >= self._look_due_ms:
-                    await self._check_witnesses(writer, writer.timeline)
+                await self._report_if_due(writer)
             except JournalError as error:
                 self._failed(error)
                 while True:
@@ -340,6 +350,10 @@ class Roles:
         self.commits.buckets[bisect_left(BOUNDS_US, took_us)] += 1
         self.commits.sum_us += took_us
         self.recent_commits_us.append(took_us)
+
+    async def _report_if_due(self, writer: Writer) -> None:
+        if self._clock.monotonic_ms() >= self._look_due_ms:
+            await self._check_witnesses(writer, writer.timeline)
 
     async def _check_witnesses(self, writer: Writer, timeline: int) -> None:
         """Reports. Raises :class:`Deposed` if another process has seen more than this writer."""

@@ -76,8 +76,12 @@ class Writer:
         """Commits the added records. After a :class:`JournalError`, call :meth:`repair` and then
         :meth:`confirm` instead."""
         while self._unsent:
-            await self._journal.append(self._unsent[0], self._last.writer, self.timeline)
-            self._acknowledge()
+            await self.send()
+
+    async def send(self) -> None:
+        """The same for the next record."""
+        await self._journal.append(self._unsent[0], self._last.writer, self.timeline)
+        self._acknowledge()
 
     def _acknowledge(self) -> None:
         record = self.acknowledged = self._unsent.popleft()

@@ -167,7 +167,7 @@ class Engine:
         self._handlers: Final[dict[str, Callable[..., None]]] = {
             "sections": self._on_sections, "frame": self._dispatch.frame, "synced": self._on_synced,
             "propose": self._on_propose, "up": self._on_up, "down": self._peers.down,
-            "opened": self._serving.opened, "closed": self._serving.closed,
+            "opened": self._serving.opened, "closed": self._serving.closed, "proven": self._on_proven,
         }
 
     # --- Replicas -----------------------------------------------------------------------------------
@@ -302,6 +302,10 @@ class Engine:
     def sync_done(self, round_number: int) -> None:
         """Everything written up to ``round_number`` is durable."""
         self._inbox.append(("synced", round_number))
+
+    def proven(self, round_number: int) -> None:
+        """With ``shares_store``: no other process had taken the store when ``round_number`` was written."""
+        self._inbox.append(("proven", round_number))
 
     # --- The round ----------------------------------------------------------------------------------
 
@@ -545,6 +549,10 @@ class Engine:
         self._peers.up(now_ms, node, boot_id, levels)
         self.snapshots.peer_up(now_ms, node, boot_id)
         self._jobs.state_hashes.peer_up(node)
+
+    def _on_proven(self, now_ms: int, round_number: int) -> None:
+        self.writer.prove(round_number)
+        self._continue_synced()
 
     def _on_synced(self, now_ms: int, round_number: int) -> None:
         self.writer.synced(round_number)

@@ -526,5 +526,10 @@ class SyncWait:
         self.term: Final = term
         self.last: Final = last
         """The last entry written in that round; 0 if it wrote none."""
-        self.reads: Final = reads
+        self.reads = reads
         """ReadIndex rounds that the sync confirms."""
+
+    def take_reads(self) -> SyncWait:
+        """Moves the reads to a wait of their own."""
+        reads, self.reads = self.reads, None
+        return SyncWait(self.driver, (), Term(0), Index(0), reads)

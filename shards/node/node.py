@@ -114,6 +114,8 @@ class RunningNode(NamedTuple):
     cluster: ClusterAccess
     """The cluster's state as this node knows it."""
     name: str = ""
+    proven: Callable[[int], None] | None = None
+    """For a node on a database; see :meth:`Engine.proven`."""
 
 
 async def run_node(
@@ -258,7 +260,7 @@ async def _run(
         ClusterAccess(
             engine.node, engine.known, engine.groups, engine.forwarding.up, engine.propose, waker.wake
         ),
-        config.name,
+        config.name, partial(_proven, engine, waker),
     )
     spans = _span_maker(config, clock) if config.tracing else None
     engine.counts.traces.are_exported = config.tracing
@@ -449,6 +451,11 @@ def _serves(config: NodeConfig, running: RunningNode) -> None:
     if config.owns_process:
         gc.freeze()
     running.ready.set()
+
+
+def _proven(engine: Engine, waker: Waker, round_number: int) -> None:
+    engine.proven(round_number)
+    waker.wake()
 
 
 def _access(engine: Engine) -> Access:

@@ -111,6 +111,7 @@ class _Tenure:
         self.cluster: Final = cluster
         self.scope: Final = trio.CancelScope()
         self.syncs: _Syncs | None = None
+        self.running: RunningNode | None = None
         self.has_syncs: Final = threading.Event()
         self.has_ended: Final = threading.Event()
 
@@ -134,6 +135,12 @@ class _Syncs(SyncRequests):
         with self._lock:
             if not self._is_closed:
                 super().synced(round_number)
+
+    def call(self, tell: Callable[[int], None], round_number: int) -> None:
+        """Runs ``tell`` on the node's thread."""
+        with self._lock:
+            if not self._is_closed:
+                self._loop.run_sync_soon(tell, round_number)
 
 
 class _Host:
@@ -162,7 +169,8 @@ class _Host:
                 with tenure.scope:
                     async with trio.open_nursery() as nursery:
                         run = partial(run_node, node, platform=_Platform(tenure, process, ports))
-                        nursery.start_soon(beside, await nursery.start(run))
+                        running = tenure.running = await nursery.start(run)
+                        nursery.start_soon(beside, running)
             finally:
                 tenure.has_ended.set()
 
@@ -189,6 +197,14 @@ class _Host:
     def synced(self, round_number: int) -> None:
         if self._tenure is not None and self._tenure.syncs is not None:
             self._tenure.syncs.synced(round_number)
+
+    def requested(self) -> int | None:
+        return None if self._tenure is None or self._tenure.syncs is None else self._tenure.syncs.requested
+
+    def proven(self, round_number: int) -> None:
+        tenure = self._tenure
+        if tenure and tenure.syncs and tenure.running and tenure.running.proven:
+            tenure.syncs.call(tenure.running.proven, round_number)
 
     async def stop_node(self) -> None:
         tenure, self._tenure = self._tenure, None

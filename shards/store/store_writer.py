@@ -112,6 +112,15 @@ class StoreWriter:
             self._synced = number
             self._store.synced(number)
 
+    def prove(self, number: int) -> None:
+        """Makes the reads of the rounds up to ``number`` due before their sync."""
+        reads = [
+            wait.take_reads() for at, waits in self._waits if at <= number
+            for wait in waits if wait.reads is not None
+        ]
+        if reads:
+            self._waits.appendleft((self._synced, reads))
+
     def due(self) -> list[SyncWait]:
         """Returns what waited for rounds that are synced by now."""
         found: list[SyncWait] = []

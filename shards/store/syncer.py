@@ -81,6 +81,11 @@ class SyncRequests:
 
     # --- On the thread that syncs -------------------------------------------------------------------
 
+    @property
+    def requested(self) -> int | None:
+        """The last round that was requested, unless it is known to be durable."""
+        return self._last
+
     def take(self, timeout_s: float | None = None) -> int | None:
         """Waits for requests, and returns the highest requested round. None: there was no request in time, or
         none follows."""

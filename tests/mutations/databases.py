@@ -79,6 +79,14 @@ def _empty_batch_counts_as_synced(patch: Patch) -> None:
 
 
 @mutation(
+    "append-proves-later-reads", "An append confirms reads that arrived while it was under way.",
+    rule="rule 2 of the journal", suites=_SCENES,
+)
+def _append_proves_later_reads(patch: Patch) -> None:
+    _edit(patch, Roles, "_ship", "if asked is not None:", "if (asked := host.requested()) is not None:")
+
+
+@mutation(
     "visible-record-counts", "After an error the writer takes visible records for durable, and appends none.",
     rule="rule 3 of the journal", suites=_ERRORS,
 )

@@ -10,6 +10,7 @@ import pytest
 from quorate.bench.world.clients import SimClient
 from quorate.bench.world.clock import Heap, Seed, Trace
 from quorate.bench.world.database.cluster import DatabaseCluster
+from quorate.bench.world.database.connection import Quality
 from quorate.bench.world.tasks import Task
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.handles.handle import LeaseState
@@ -44,6 +45,12 @@ class Stage:
 
     def serves(self, node):
         return node in self._listeners
+
+    def slow_to_notice(self, node):
+        """Lets a process's statements outlast a takeover, as after some slow ones. Returns its journal."""
+        journal = self.cluster.processes[node]._journal
+        journal._patience_ms = 2 * TAKEOVER_MS
+        return journal
 
     def client(self, *nodes, timeout_ms=10_000):
         """A client that reaches only these processes."""
@@ -113,6 +120,7 @@ def test_a_deposed_node_answers_no_read(new_stage):
     counter = stage.client(stage.first).counter("count")
     assert stage.call(counter.get()) == 1
     stage.run(1500)  # The node has nothing more to write.
+    stage.slow_to_notice(stage.first)
     stage.cuts[stage.first] += 1
     assert stage.call(stage.client(stage.second).counter("count").add(1)) == 2
     assert stage.serves(stage.first)
@@ -125,11 +133,58 @@ def test_a_deposed_node_renews_no_lease(new_stage):
     stage = new_stage()
     kept = stage.call(stage.client(stage.first, timeout_ms=1000).lock("guard").acquire())
     stage.run(1500)
+    stage.slow_to_notice(stage.first)
     stage.cuts[stage.first] += 1
     granted = stage.call(stage.client(stage.second).lock("guard").acquire())
     assert stage.serves(stage.first)
     assert granted.token > kept.token
     assert kept.state == LeaseState.LOST
+
+
+def a_long_write(stage):
+    """Begins a write of several hundred records."""
+    value = stage.client(stage.first).value("large")
+    stage.call(value.set(b""))
+    stage.cluster.conditions.quality, began = Quality(delay_ms=20), stage.server.head.seq
+    write = stage.begin(value.set(bytes(60_000)))
+    stage.until(lambda: stage.server.head.seq > began + 20)
+    return write
+
+
+def test_leases_and_reads_do_not_wait_for_a_long_write(new_stage):
+    stage = new_stage(body_bytes=200)
+    client = stage.client(stage.first, timeout_ms=1000)
+    kept, counter = stage.call(client.lock("guard").acquire()), client.counter("count")
+    assert stage.call(counter.get()) == 1
+    write = a_long_write(stage)
+    stage.run(2500)
+    assert stage.call(counter.get()) == 1
+    assert not write.is_done
+    assert kept.state == LeaseState.CONNECTED
+
+
+def test_an_append_of_a_long_write_confirms_no_read_that_came_after_it(new_stage):
+    stage = new_stage(body_bytes=200)
+    counter = stage.client(stage.first).counter("count")
+    assert stage.call(counter.get()) == 1
+    a_long_write(stage)
+    journal, answers = stage.slow_to_notice(stage.first), []
+    journal._deliver = answers.append
+    assert stage.call(stage.client(stage.second).counter("count").add(1)) == 2
+    read = stage.begin(counter.get())
+    stage.run(100)
+    del journal._deliver
+    journal._deliver(answers.pop())
+    stage.until(lambda: not stage.serves(stage.first))
+    assert not read.is_done, read.result
+
+
+def test_a_node_that_is_cut_off_lets_its_clients_go_when_a_standby_takes_over(new_stage):
+    stage = new_stage()
+    stage.cuts[stage.first] += 1
+    stage.until(lambda: stage.serves(stage.second))
+    stage.run(TAKEOVER_MS // 4)
+    assert not stage.serves(stage.first)
 
 
 @pytest.mark.long("seeds")

@@ -247,6 +247,15 @@ class SimProcess:
         if self.node is not None:
             self.node.synced(round_number)
 
+    def requested(self) -> int | None:
+        return self._requested
+
+    def proven(self, round_number: int) -> None:
+        self._rely_on(self._first_round)  # No batch needs to be durable, but the journal must be whole.
+        if self.node is not None:
+            self.node.engine.proven(round_number)
+            self.node.wake(0)
+
     async def stop_node(self) -> None:
         if self.alive and self._tenure is not None:
             await self._wait(self._random.randint(0, 20))

@@ -6,7 +6,7 @@ metadata:
   labels: {{- include "quorate.labels" . | nindent 4 }}
 spec:
   {{- if include "quorate.schema" . }}
-  # Standbys refuse clients, so clients need all addresses. These must outlast an outage of the database, during which
+  # Any pod may take over, so clients need all addresses. These must outlast an outage of the database, during which
   # no pod is ready.
   clusterIP: None
   publishNotReadyAddresses: true
