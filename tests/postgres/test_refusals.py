@@ -78,6 +78,7 @@ def test_a_wrong_password_is_refused_and_not_shown(cluster, server):
     assert "wr0ng-one" not in said
 
 
+@pytest.mark.long("scenarios")
 def test_variables_and_a_password_file_work_as_with_psql(server, tmp_path, monkeypatch):
     (tmp_path / "pgpass").write_text(f"127.0.0.1:{server.port}:{OWNER}:{OWNER}:{PASSWORD}\n")
     (tmp_path / "pgpass").chmod(0o600)
@@ -95,6 +96,7 @@ def test_variables_and_a_password_file_work_as_with_psql(server, tmp_path, monke
     assert server.sql("SELECT tableowner FROM pg_tables WHERE schemaname = 'quorate' GROUP BY 1") == OWNER
 
 
+@pytest.mark.long("scenarios")
 def test_a_role_that_cannot_create_schemas_can_use_one_that_it_owns(cluster, server):
     server.sql(f"CREATE ROLE humble LOGIN PASSWORD '{PASSWORD}'")
     url = server.url.replace(f"//{OWNER}:", "//humble:")
@@ -103,6 +105,7 @@ def test_a_role_that_cannot_create_schemas_can_use_one_that_it_owns(cluster, ser
     assert cluster.start(0, database=url).last_line().startswith("ready:")
 
 
+@pytest.mark.long("scenarios")
 def test_a_read_only_server_is_refused(cluster, server):
     with a_server(server) as replica:
         assert "read-only" in refused(cluster.launch(0, database=replica.url))
@@ -116,6 +119,7 @@ def test_tables_of_another_program_stay_as_they_are(cluster, server):
     cluster.running.clear()
 
 
+@pytest.mark.long("scenarios")
 def test_a_later_release_is_refused_before_a_takeover(cluster, server):
     cluster.start(0)
     cluster.end(0)
@@ -134,6 +138,7 @@ def test_a_later_release_is_refused_before_a_takeover(cluster, server):
     assert server.sql(f"SELECT max(seq) FROM {journal}") == newest
 
 
+@pytest.mark.long("scenarios")
 def test_a_cache_serves_only_its_own_cluster(cluster, server, tmp_path):
     cache = "--data", str(tmp_path / "cache")
     cluster.start(0, *cache)
@@ -164,6 +169,7 @@ def test_the_directory_of_a_raft_node_is_never_taken_for_a_cache(cluster, tmp_pa
     assert {path: path.stat().st_mtime_ns for path in data.rglob("*")} == before
 
 
+@pytest.mark.long("scenarios")
 def test_a_bad_value_in_the_url_is_refused(cluster, server):
     url = f"{server.url}?connect_timeout=soon"
     assert "connect_timeout: 'soon'" in refused(cluster.launch(0, database=url))

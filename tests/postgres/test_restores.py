@@ -29,6 +29,7 @@ def next_token(client):
         return grant.token
 
 
+@pytest.mark.long("scenarios")
 def test_a_cluster_moves_from_raft_into_a_database_and_back(cluster, tmp_path):
     entries = {f"key {number}": bytes([number]) * 300_000 for number in range(12)}
     with quorate.testing.cluster(1) as raft, quorate.blocking.connect(raft.url) as client:
@@ -132,7 +133,7 @@ class DiskSnapshot:
         self._server.start()
 
 
-@pytest.mark.long("faults", but_first=True)
+@pytest.mark.long("faults")
 @pytest.mark.parametrize("witness", ["client", "standby", "cache", "late cache"])
 def test_a_client_or_process_that_has_seen_more_than_a_disk_snapshot_says_so(witness, tmp_path):
     cache = "--data", str(tmp_path / "cache")

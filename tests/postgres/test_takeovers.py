@@ -52,6 +52,7 @@ def test_a_process_that_stops_hands_over_without_a_wait(server, tmp_path):
             assert [one["name"] for one in client.status()["database"]["processes"]] == ["p1"]
 
 
+@pytest.mark.long("scenarios")
 def test_processes_that_start_together_found_one_cluster(cluster):
     for number in range(3):
         cluster.launch(number)
@@ -71,6 +72,7 @@ def test_a_time_to_live_goes_on_at_the_process_that_takes_over(cluster):
         assert entries.ttl("brief") < 3597
 
 
+@pytest.mark.long("scenarios")
 def test_a_killed_process_leaves_no_temporary_cache_behind_for_good(cluster, tmp_path):
     cluster.start(0)
     cluster.end(0, signal.SIGKILL)
