@@ -36,7 +36,7 @@ from quorate.shards.database.postgres import PostgresJournal
 from quorate.shards.database.replacing import replace, seize
 from quorate.shards.database.shipping import Cache
 from quorate.shards.database.steps import NODE_NAME, Identity
-from quorate.shards.offline.recovering import Survivor
+from quorate.shards.offline.recovering import NUMBERS_SKIPPED, Survivor
 from quorate.shards.offline.restoring import Restored, Wishes
 from quorate.shards.peers.membership import decode_admission, encode_admission
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
@@ -47,6 +47,8 @@ PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
 """A journal that gets no record for this time has no active process."""
 _PAUSE_S: Final = 0.01
+_NUMBERS_A_MS: Final = 1 << 14
+"""More than one generator or queue hands out."""
 
 
 class _Workplace:
@@ -131,7 +133,9 @@ def recover(url: str, schema: str, is_confirmed: Callable[[], bool]) -> int | No
             latest = report.cluster if is_successor(report.cluster, latest) else latest
         now_s = time.time()
         cluster = successor_id(latest, int(now_s * 1000))
-        incarnation = survivor.recover(cluster, int(now_s))
+        # The same dump may have been restored before, and its ids handed out.
+        skipped = NUMBERS_SKIPPED + look.head_age_ms * _NUMBERS_A_MS
+        incarnation = survivor.recover(cluster, int(now_s), skipped=skipped)
         known = cache.identity
         if known.admission is not None:
             admission = decode_admission(known.admission)._replace(cluster_id=cluster)

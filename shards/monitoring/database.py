@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
@@ -39,6 +40,22 @@ class DatabaseProcess:
     @property
     def commits(self) -> Durations:
         return self._roles.commits
+
+    @property
+    def is_lagging(self) -> bool:
+        roles = self._roles
+        reports = () if roles.look is None or roles.role != STANDBY else roles.look.reports
+        return any(one.id == roles.id and one.lag_ms > LAG_MS for one in reports)
+
+    def others(self, service: str) -> list[tuple[str, str]]:
+        roles = self._roles
+        silent_ms = max(SILENT_MS, roles.settings.takeover_ms)
+        found = {
+            one.name: json.loads(one.ports or "{}").get("ports", {}).get(service)
+            for one in (() if roles.look is None else roles.look.reports)
+            if one.silent_ms <= silent_ms and one.name != self.name
+        }
+        return sorted((name, address) for name, address in found.items() if address)
 
     def client_is_ahead(self, text: str) -> None:
         self._roles.doubt = text

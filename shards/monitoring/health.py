@@ -46,7 +46,8 @@ def checks(engine: Engine) -> list[Check]:
 def standby_checks(process: OnDatabase) -> list[Check]:
     """All conditions for a process without a running node to be ready: it could take over."""
     is_loading = process.role == "loading" and not process.problem
-    return [Check("database", process.problem), Check("cache", "it is being loaded" if is_loading else "")]
+    cache = "it is being loaded" if is_loading else "it is far behind" if process.is_lagging else ""
+    return [Check("database", process.problem), Check("cache", cache)]
 
 
 def standby_text(database: Mapping[str, Any]) -> str:

@@ -113,6 +113,13 @@ class OnDatabase(Protocol):
     def commits(self) -> Durations:
         """How long its commits took."""
 
+    @property
+    def is_lagging(self) -> bool:
+        """Whether it is a standby that would need long to take over."""
+
+    def others(self, service: str) -> list[tuple[str, str]]:
+        """The name of each other process that runs, and its address for a service such as ``etcd``."""
+
     def client_is_ahead(self, text: str) -> None:
         """A client has seen more than the database had."""
 

@@ -9,7 +9,7 @@ import os
 import resource
 import socket
 import sys
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
@@ -136,7 +136,7 @@ async def run_node(
         with (
             _tuned() if config.owns_process else nullcontext(),
             platform.open_store(config) as opened, closing(platform.network.poller()) as poller,
-            _audit_file(config) as audit,
+            _audit_file(config, opened.database) as audit,
         ):
             try:
                 await _run(
@@ -307,7 +307,8 @@ async def _run(
                             nursery.start_soon(mux.run, peer_listeners)
                         for port, listeners in zip((*ports, *gateways, grpc), other_listeners, strict=True):
                             if port is not None:
-                                nursery.start_soon(port.run, listeners)
+                                after = running.ready if port is grpc and database is not None else None
+                                nursery.start_soon(_serve_port, port.run, listeners, after)
                         nursery.start_soon(driver.run, syncer)
                         nursery.start_soon(
                             keep_running, "looking for a new administrator", take_tokens, config.data,
@@ -342,6 +343,16 @@ async def _run(
             log.info("node stopped", node=config.name)
 
 
+async def _serve_port(
+    run: Callable[[Any], Awaitable[object]], listeners: _Listeners, after: trio.Event | None
+) -> None:
+    """``after``: connections that have waited for a takeover wait for that, too, or their calls would fail.
+    """
+    if after is not None:
+        await after.wait()
+    await run(listeners)
+
+
 def _span_maker(config: NodeConfig, clock: Clock) -> Callable[[Sequence[TracedCall]], object]:
     """What makes spans of calls. Raises :class:`StartError`."""
     try:
@@ -357,13 +368,13 @@ def _span_maker(config: NodeConfig, clock: Clock) -> Callable[[Sequence[TracedCa
 
 
 @contextmanager
-def _audit_file(config: NodeConfig) -> Iterator[AuditFile | None]:
+def _audit_file(config: NodeConfig, process: OnDatabase | None = None) -> Iterator[AuditFile | None]:
     """The node's audit log, open during the block, or None if it keeps none. Raises :class:`StartError`."""
     if config.audit is None:
         yield None
         return
     try:
-        audit = AuditFile(config.audit, config.name)
+        audit = AuditFile(config.audit, config.name if process is None else process.name)
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
         raise StartError(f"--audit {config.audit} cannot be written: {reason}") from error

@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import math
 import resource
+from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -19,11 +20,12 @@ import trio
 
 from quorate.router.addresses import numeric_address
 from quorate.router.links.dialing import limit_silence, plain_reason
-from quorate.router.links.network import SYSTEM, SystemNetwork, open_stream
+from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
 from quorate.shards.database.journal import Report
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
 from quorate.shards.process.certificate import hosts_of, is_named
 from quorate.shards.process.config import Address, NodeConfig, StartError, address_text, text_address
+from quorate.shards.process.connection_limits import counted_host
 from quorate.shards.process.logs import log
 
 LOOK_S: Final = 0.05
@@ -57,7 +59,7 @@ def describe_ports(config: NodeConfig) -> str:
 class StandbyPorts(SystemNetwork):
     """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
 
-    __slots__ = ("_config", "_listeners", "_own", "_roles", "_room", "_warned")
+    __slots__ = ("_config", "_listeners", "_most", "_own", "_passed", "_roles", "_warned")
 
     def __init__(self, config: NodeConfig, roles: Roles) -> None:
         self._config: Final = config
@@ -65,8 +67,10 @@ class StandbyPorts(SystemNetwork):
         self._own: Final[dict[str, str]] = json.loads(roles.settings.ports)["ports"]
         self._listeners: Final[dict[Address, _Listeners]] = {}
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        self._room = math.inf if files == resource.RLIM_INFINITY else files // 4
-        """How many more connections may be passed on. Each takes two descriptors; the cache needs some."""
+        self._most: Final = 1 << 20 if files == resource.RLIM_INFINITY else files // 4
+        """How many connections may be passed on. Each takes two descriptors, and the cache needs some."""
+        self._passed: Final = Counter[str]()
+        """Those that are passed on, by host."""
         self._warned: Final[dict[str, str]] = {}
 
     async def listen(self, host: str, port: int) -> _Listeners:
@@ -91,49 +95,66 @@ class StandbyPorts(SystemNetwork):
         ]
         return max(reports, key=lambda one: one.seen, default=None)
 
-    def _target(self, name: str) -> tuple[bytes, Address | None] | None:
-        """The active process and its address for a service. Without an address, connections wait for a
-        takeover. None if the port is to refuse them, so that clients go on to another address."""
+    def _target(self, name: str) -> str | None:
+        """The active process's address for a service. If it is empty, connections wait for a takeover.
+        None if the port is to refuse them, so that clients go on to another address."""
         roles, active = self._roles, self._active()
         if roles.problem or roles.role not in (STANDBY, ACTIVE):
             return None
         if active is None or roles.role == ACTIVE:
-            return b"", None
+            return ""
         told = json.loads(active.ports or "{}")
         address, hosts = told.get("ports", {}).get(name), told.get("hosts")
         own_host = self._config.advertise[0]
-        if address == self._own[name]:  # A former start of this process, or loopback on another computer.
-            return (b"", None) if active.silent_ms > 2 * LOOK_MS else None
-        if address is None:
+        if address == self._own[name]:
+            if active.silent_ms > LOOK_MS or active.name == roles.settings.name:  # It is a former start.
+                return "" if active.silent_ms > 2 * LOOK_MS else None
+            reason = f"it has the same address, {address}; give each process its own --advertise"
+        elif address is None or text_address(address) is None:
             reason = "it names no such port"
         elif (hosts is None) != (self._config.tls is None):
             reason = "only one of the two uses TLS"
         elif hosts is not None and not is_named(own_host, hosts):
             reason = f"its certificate does not name {own_host}; give all processes one that names all hosts"
         else:
-            return active.id, text_address(address)
+            return str(address)
         self._warn(name, f"{active.name} is active, but {reason}")
         return None
 
     async def _serve(self, name: str, address: Address) -> None:
+        """Passed connections outlast an outage of the database, but not a takeover: a frozen process would
+        keep them."""
         while True:
-            target = self._target(name)
-            async with trio.open_nursery() as nursery:
-                if target is None:
-                    await self._close(address)
-                elif address not in self._listeners:
-                    try:
-                        self._listeners[address] = await SYSTEM.listen(*address)
-                    except OSError as error:
-                        self._warn(name, f"cannot listen at {address_text(address)}: {plain_reason(error)}")
-                        await trio.sleep(DIAL_S)
-                        continue
-                if target is not None and target[1] is not None:
-                    for listener in self._listeners[address]:
-                        nursery.start_soon(self._accept, name, listener, target[1], nursery.start_soon)
-                while self._target(name) == target:  # noqa: ASYNC110 - another thread changes it
-                    await trio.sleep(LOOK_S)
-                nursery.cancel_scope.cancel()  # A frozen process would keep its connections.
+            active = self._active_id()
+            async with trio.open_nursery() as passed:
+                while self._active_id() == active:
+                    await self._listen(name, address, active, passed.start_soon)
+                passed.cancel_scope.cancel()
+
+    def _active_id(self) -> bytes:
+        active = self._active()
+        return b"" if active is None else active.id
+
+    async def _listen(self, name: str, address: Address, active: bytes, start: Callable[..., None]) -> None:
+        """Opens or closes a port, and serves it until something changes."""
+        target = self._target(name)
+        if target is None:
+            await self._close(address)
+        elif address not in self._listeners:
+            try:
+                self._listeners[address] = await SYSTEM.listen(*address)
+            except OSError as error:
+                self._warn(name, f"cannot listen at {address_text(address)}: {plain_reason(error)}")
+                await trio.sleep(DIAL_S)
+                return
+        async with trio.open_nursery() as nursery:
+            if target and (onward := text_address(target)):
+                for listener in self._listeners[address]:
+                    nursery.start_soon(self._accept, name, listener, onward, start)
+            # Another thread changes them.
+            while (self._target(name), self._active_id()) == (target, active):  # noqa: ASYNC110
+                await trio.sleep(LOOK_S)
+            nursery.cancel_scope.cancel()
 
     async def _accept(
         self, name: str, listener: Any, target: Address, start: Callable[..., None]
@@ -142,7 +163,7 @@ class StandbyPorts(SystemNetwork):
         while True:
             await trio.lowlevel.wait_readable(listener.socket)
             try:
-                if self._room <= 0:
+                if self._passed.total() >= self._most:
                     raise OSError("this standby has too many connections")
                 onward = await open_stream(*target, DIAL_S)
             except OSError as error:
@@ -161,19 +182,25 @@ class StandbyPorts(SystemNetwork):
                 if client is None:
                     onward.socket.close()
             if client is not None:
-                self._room -= 1
                 start(self._pass_on, client, onward)
 
     async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream) -> None:
+        host = counted_host(host_of(client))
+        self._passed[host] += 1
         try:
             with client.socket, onward.socket:
+                if self._passed[host] > (self._config.clients_per_address or self._most - self._most // 10):
+                    self._warn("any", f"{host} has too many connections")
+                    return
                 limit_silence(client)
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_copy, client, onward)
                     await _copy(onward, client)
                     nursery.cancel_scope.cancel()
         finally:
-            self._room += 1
+            self._passed[host] -= 1
+            if not self._passed[host]:
+                del self._passed[host]
 
     async def _close(self, address: Address) -> None:
         for listener in self._listeners.pop(address, ()):

@@ -47,7 +47,7 @@ _REVISION_BITS: Final = 23
 """A second counts for eight million revisions. Until 2058, floats of other languages can hold them."""
 _REVISIONS_SKIPPED: Final = 1 << 40
 """At least so many, if the clock is wrong by years."""
-_NUMBERS_SKIPPED: Final = 1 << 40
+NUMBERS_SKIPPED: Final = 1 << 40
 """Ids and positions skip so many, since only lost nodes may have known the last ones: more than a generator
 or queue hands out in 18 hours."""
 _RAISED: Final = {
@@ -165,7 +165,7 @@ class Survivor:
 
     def recover(
         self, cluster_id: bytes, time_s: int, known: Mapping[GroupId, int] = MappingProxyType({}),
-        skipped: int = _NUMBERS_SKIPPED,
+        skipped: int = NUMBERS_SKIPPED,
     ) -> int:
         """Makes the node the whole cluster, which gets the id ``cluster_id``. Returns its incarnation. After
         an interruption it must be repeated before the node starts. ``known``: the last revision that is left

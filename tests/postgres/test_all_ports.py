@@ -18,7 +18,7 @@ KEY = base64.b64encode(b"key").decode()
 
 
 def etcd(port, path, body):
-    request = urllib.request.Request(f"http://127.0.0.1:{port}/v3/kv/{path}", json.dumps(body).encode())
+    request = urllib.request.Request(f"http://127.0.0.1:{port}/v3/{path}", json.dumps(body).encode())
     with urllib.request.urlopen(request, timeout=GUARD_S) as answer:
         return json.load(answer)
 
@@ -28,14 +28,14 @@ def test_clients_of_etcd_and_grpc_find_their_data_at_the_process_that_takes_over
     for number in range(2):
         ports = "--etcd", f"127.0.0.1:{port + number}", "--grpc", f"127.0.0.1:{port + 2 + number}"
         cluster.start(number, *ports, "--backup", f"{backups} every 1h keep 2")
-    written = etcd(port, "put", {"key": KEY, "value": KEY})["header"]["revision"]
+    written = etcd(port, "kv/put", {"key": KEY, "value": KEY})["header"]["revision"]
     with Api(f"127.0.0.1:{port + 2}", "").open() as api:
         api.call("Map.Put", "users", key=b"ak", value=b"\x01")
     wait_until(lambda: app.run(["snapshot", "verify", str(backups)]) == 0)
 
     cluster.end(0, signal.SIGKILL)
     assert cluster.active() == 1
-    [found] = etcd(port + 1, "range", {"key": KEY})["kvs"]
+    [found] = etcd(port + 1, "kv/range", {"key": KEY})["kvs"]
     assert (found["value"], found["mod_revision"]) == (KEY, written)
     with Api(f"127.0.0.1:{port + 3}", "").open() as api:
         assert api.call("Map.Get", "users", key=b"ak") == b"\x01"

@@ -179,3 +179,21 @@ def test_a_client_or_process_that_has_seen_more_than_a_disk_snapshot_says_so(wit
             cluster.start(2)
         with quorate.blocking.connect(cluster.url) as client:
             assert next_token(client) > token
+
+
+@pytest.mark.long("faults")
+def test_a_dump_that_is_restored_twice_repeats_no_id(cluster, server):
+    def next_id():
+        cluster.start(0)
+        with quorate.blocking.connect(cluster.url) as client:
+            found = client.id_generator("orders").next()
+        cluster.stop()
+        return found
+
+    ids = [next_id()]
+    dump = server.run("pg_dump", *server.as_superuser, "-n", cluster.schema, "app")
+    for _ in range(2):
+        server.sql(f"DROP SCHEMA {cluster.schema} CASCADE;\n{dump}")
+        done("recover", *cluster.place, "--yes")
+        ids.append(next_id())
+    assert ids[0] < ids[1] < ids[2]

@@ -2,6 +2,7 @@
 
 import signal
 import socket
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
@@ -51,12 +52,29 @@ def test_each_port_of_a_standby_leads_to_the_active_process_and_serves_after_its
         assert client.status()["database"]["name"] == "p0"
         client.value("large").set(large)
         assert client.value("large").get() == large
-    etcd(port + 1, "put", {"key": KEY, "value": KEY})
+    etcd(port + 1, "kv/put", {"key": KEY, "value": KEY})
     with Api(f"127.0.0.1:{port + 3}", "").open() as api:
         api.call("Map.Put", "users", key=b"ak", value=b"\x01")
 
+    def members():
+        return {one["name"]: one["clientURLs"] for one in etcd(port, "cluster/member/list", {})["members"]}
+
+    wait_until(lambda: members() == {f"p{one}": [f"http://127.0.0.1:{port + one}"] for one in range(2)})
+
     cluster.end(0, signal.SIGKILL)
-    assert etcd(port + 1, "range", {"key": KEY})["kvs"][0]["value"] == KEY  # One try, before the takeover.
+    with ThreadPoolExecutor() as pool, Api(f"127.0.0.1:{port + 3}", "").open() as api:  # One try each.
+        ranged = pool.submit(etcd, port + 1, "kv/range", {"key": KEY})
+        assert api.call("Map.Get", "users", key=b"ak") == b"\x01"
+        assert ranged.result()["kvs"][0]["value"] == KEY
+
+
+@slow
+def test_one_address_cannot_take_all_connections_of_a_standby(cluster):
+    cluster.start(0)
+    cluster.start(1, "--clients-per-address", "1")
+    with through(cluster, 1), closing(dial(cluster.addresses[1])) as second:
+        assert second.recv(1) == b""
+        cluster.wait_for_log(1, "127.0.0.1 has too many connections")
 
 
 @slow
@@ -93,13 +111,15 @@ def test_a_standby_that_cannot_reach_the_active_process_says_so_and_lets_nobody_
 
 
 @slow
-def test_a_standby_without_its_database_refuses_clients_until_it_has_it_again(cluster, server):
+def test_a_standby_without_its_database_refuses_new_clients_until_it_has_it_again(cluster, server):
     cluster.start(0)
     with closing(Relay(server.port)) as relay:
         cluster.start(1, database=url_of(relay.port))
         wait_until(lambda: listens(cluster.addresses[1]))
-        relay.hold()
-        wait_until(lambda: not listens(cluster.addresses[1]))
+        with through(cluster, 1) as passed:
+            relay.hold()
+            wait_until(lambda: not listens(cluster.addresses[1]))
+            assert passed.counter("passed").add(1) == 1
         relay.heal()
         with through(cluster, 1) as client:
             assert client.counter("visits").add(1) == 1

@@ -54,12 +54,18 @@ class Cluster:
         state = self._node.engine.cluster
         if state is None:
             return
+        database = self._node.database
         for number, info in sorted(state.shard_map.nodes.items()):
             address = service_of(state.members[number].labels, service_name(self._namespace))
             yield {
-                "ID": int(number), "name": info.name, "peerURLs": [f"{self._scheme}://{info.peer_address}"],
+                "ID": int(number), "name": info.name if database is None else database.name,
+                "peerURLs": [f"{self._scheme}://{info.peer_address}"],
                 "clientURLs": [f"{self._scheme}://{address}"] if address else [],
             }
+        # Clients that take their endpoints from this list need the standbys.
+        for name, address in () if database is None else database.others(f"etcd {self._namespace}".strip()):
+            url = f"{self._scheme}://{address}"
+            yield {"ID": 1 << 32 | crc32(name.encode()), "name": name, "peerURLs": [url], "clientURLs": [url]}
 
     # --- Maintenance ----------------------------------------------------------------------------------
 

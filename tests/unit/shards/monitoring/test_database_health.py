@@ -14,7 +14,7 @@ from quorate.shards.database.roles import RoleSettings
 from quorate.shards.monitoring.dashboard.overview import Overview
 from quorate.shards.monitoring.database import DatabaseProcess, journal_bound
 from quorate.shards.monitoring.database_metrics import DATABASE_FAMILIES
-from quorate.shards.monitoring.health import standby_text
+from quorate.shards.monitoring.health import standby_checks, standby_text
 from quorate.shards.system.known_cluster import KnownCluster
 from tests.helpers.devprocess import ROOT
 from tests.unit.shards.balancing.test_balancing import founded
@@ -155,3 +155,11 @@ def test_only_an_objection_that_names_the_command_calls_for_recover():
 ])
 def test_a_process_without_a_node_says_why_it_waits(fields, said):
     assert said in standby_text(described(report("p1", "active"), **fields))
+
+
+@pytest.mark.parametrize(("lag_ms", "problems"), [(100, []), (6000, ["it is far behind"])])
+def test_a_standby_is_ready_only_while_it_keeps_up(lag_ms, problems):
+    look = Look(HEAD, 0, 1, False, MIB, [report("p0", lag_ms=lag_ms), report("p1", lag_ms=9000)])
+    roles = SimpleNamespace(id=b"p0", role="standby", problem="", look=look)
+    found = standby_checks(DatabaseProcess(roles, str, "quorate"))
+    assert [check.problem for check in found if check.problem] == problems
