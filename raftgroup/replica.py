@@ -40,7 +40,7 @@ from quorate.raftgroup.leading import (
 from quorate.raftgroup.log import ENTRY_BYTES
 from quorate.raftgroup.progress import ProgressState
 from quorate.raftgroup.resting import may_follower_rest, may_leader_rest
-from quorate.raftgroup.state import State, hears_leader
+from quorate.raftgroup.state import State, hears_leader, random_timeout
 from quorate.raftgroup.types import (
     NOBODY,
     Config,
@@ -266,6 +266,12 @@ class Replica:
             s.leader = NOBODY
             s.quick_prevotes = QUICK_PREVOTES
             s.timeout = s.elapsed + s.random.randrange(1, 4)
+
+    def retime(self, config: Config) -> None:
+        """Takes other timeouts, which begin now."""
+        s = self._state
+        s.config = config
+        s.elapsed, s.timeout = 0, random_timeout(s)
 
     def leader_silent(self) -> None:
         """Counts as if no heartbeat had come for ``election_ticks``, since the leader's node is silent. Does

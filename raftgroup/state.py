@@ -45,7 +45,7 @@ class State:
         applied: Index, config: Config, random: Random, unsynced: bool,
     ) -> None:
         self.id: Final = replica_id
-        self.config: Final = config
+        self.config = config
         self.random: Final = random
         self.log: Final = Log(log, config.tail_bytes_max)
         self.reads: Final = ReadRounds()

@@ -3,6 +3,7 @@ other, and writes a report.
 
 ``python -m quorate.bench.processes gap``: how long writes pause when a leader's node is killed.
 ``python -m quorate.bench.processes grow``: what calls notice while the cluster grows and shrinks.
+``python -m quorate.bench.processes distance``: elections and pauses of nodes that are far apart.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from typing import Final
 
 import trio
 
-from quorate.bench.processes import gap, growing
+from quorate.bench.processes import distance, gap, growing
 from quorate.bench.processes.client import RECORDED
 from quorate.bench.processes.episode import Outcome, Plan, play
 from quorate.bench.processes.faults import REGISTRY
@@ -181,10 +182,9 @@ def main() -> None:
     """The command line."""
     end_by_term()
     try:
-        if sys.argv[1:2] == ["gap"]:
-            code = gap.run(gap.parser().parse_args(sys.argv[2:]))
-        elif sys.argv[1:2] == ["grow"]:
-            code = growing.run(growing.parser().parse_args(sys.argv[2:]))
+        other = {"gap": gap, "grow": growing, "distance": distance}.get("".join(sys.argv[1:2]))
+        if other is not None:
+            code = other.run(other.parser().parse_args(sys.argv[2:]))
         else:
             code = run(parser().parse_args())
     except CannotRun as error:

@@ -9,7 +9,8 @@ import shutil
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import asynccontextmanager
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from itertools import pairwise
@@ -108,11 +109,7 @@ async def _measure(network: Network, directory: Path, arguments: argparse.Namesp
     text = directory / "probe.jsonl"
     async with a_cluster(network, NAMES, directory, groups=GROUPS) as cluster:
         await cluster.start_all(NAMES)
-        urls = [cluster.url, *(f"quorate://{network.address(name)}:{CLIENT_PORT}" for name in NAMES)]
-        command = network.command(CLIENTS, sys.executable, "-P", "-m", "quorate.bench.processes.probe", *urls)
-        with text.open("wb") as output:
-            probe = await trio.lowlevel.open_process(command, stdout=output, env=environment())
-        try:
+        async with probing(cluster, text):
             for number in range(arguments.trials):
                 await trio.sleep(WARM_SECONDS + random.random())
                 name = random.choice(NAMES)
@@ -124,17 +121,30 @@ async def _measure(network: Network, directory: Path, arguments: argparse.Namesp
                 for rule in rules:
                     rule.lift()
                 await cluster.start_all([name])
-        finally:
-            probe.kill()
-            with trio.CancelScope(shield=True):
-                await probe.wait()
-        if probe.returncode != -9:
-            raise RuntimeError("the probe ended by itself")
-        _analyse(trials, list(_lines(text)))
+        _analyse(trials, list(probe_lines(text)))
         for trial in trials:
             others = [name for name in NAMES if name != trial.node]
             trial.noticed = max(_noticed(cluster, trial, other) for other in others)
     return [trial for trial in trials if trial.gaps]
+
+
+@asynccontextmanager
+async def probing(cluster: Cluster, text: Path) -> AsyncIterator[None]:
+    """Runs ``probe.py`` where the clients are, with its output in ``text``. Raises RuntimeError if it ends by
+    itself."""
+    network = cluster.network
+    urls = [cluster.url, *(f"quorate://{network.address(name)}:{CLIENT_PORT}" for name in NAMES)]
+    command = network.command(CLIENTS, sys.executable, "-P", "-m", "quorate.bench.processes.probe", *urls)
+    with text.open("wb") as output:
+        probe = await trio.lowlevel.open_process(command, stdout=output, env=environment())
+    try:
+        yield
+    finally:
+        probe.kill()
+        with trio.CancelScope(shield=True):
+            await probe.wait()
+    if probe.returncode != -9:
+        raise RuntimeError("the probe ended by itself")
 
 
 def _isolated(network: Network, name: str) -> list[Rule]:
@@ -142,7 +152,7 @@ def _isolated(network: Network, name: str) -> list[Rule]:
     return [network.cut(*pair) for other in others for pair in ((name, other), (other, name))]
 
 
-def _lines(path: Path) -> Iterator[list[Any]]:
+def probe_lines(path: Path) -> Iterator[list[Any]]:
     """The probe's output, without a last line that the kill cut short."""
     for line in path.read_text().splitlines(keepends=True):
         if line.endswith("\n"):

@@ -121,14 +121,18 @@ class Network:
         """Drops everything that ``source`` sends to ``target``."""
         return self._rule(target, ["-s", self.address(source)], ["-j", "DROP"])
 
-    def lose(self, member: str, share: float) -> Rule:
-        """Drops a share of the packets sent to a member."""
+    def lose(self, member: str, share: float, source: str | None = None) -> Rule:
+        """Drops a share of the packets sent to a member, by all others or by ``source``."""
         chance = ["-m", "statistic", "--mode", "random", "--probability", f"{share:.3f}"]
-        return self._rule(member, chance, ["-j", "DROP"])
+        return self._rule(member, [*self._from(source), *chance], ["-j", "DROP"])
 
-    def queue(self, member: str, number: int) -> Rule:
+    def queue(self, member: str, number: int, source: str | None = None) -> Rule:
         """Passes the packets sent to a member to a netfilter queue in its namespace."""
-        return self._rule(member, ["-p", "tcp"], ["-j", "NFQUEUE", "--queue-num", f"{number}"])
+        match = [*self._from(source), "-p", "tcp"]
+        return self._rule(member, match, ["-j", "NFQUEUE", "--queue-num", f"{number}"])
+
+    def _from(self, source: str | None) -> list[str]:
+        return [] if source is None else ["-s", self.address(source)]
 
     def _rule(self, member: str, match: list[str], verdict: list[str]) -> Rule:
         comment = ["-m", "comment", "--comment", f"fault-{next(self._comments)}"]

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from itertools import count, islice
 from typing import Final
 
 import trio
@@ -27,14 +28,17 @@ async def names_by_group(client: Client) -> dict[int, str]:
     found: dict[int, str] = {}
     shard_map = await client.shard_map()
     groups = {group["group"] for group in (await client.status())["groups"]} - {0}
-    number = 0
-    while found.keys() < groups:
-        number += 1
-        name = f"probe {number}"
+
+    async def place(name: str) -> None:
         await client.counter(name).add(1)
         answer = await client.admin("primitive-info", name)
-        slot = answer["partitions"][0]["slot"]
-        found.setdefault(shard_map.group(slot), name)
+        found.setdefault(shard_map.group(answer["partitions"][0]["slot"]), name)
+
+    names = (f"probe {number}" for number in count(1))
+    while found.keys() < groups:
+        async with trio.open_nursery() as nursery:
+            for name in islice(names, 4 * len(groups)):
+                nursery.start_soon(place, name)
     return found
 
 

@@ -49,7 +49,7 @@ _CLUSTER: Final = {
     "rebalance": ("balancing:rebalance", "Even out slots, replicas and leaderships, or show the plan."),
     "pause": ("balancing:pause", "Stop the balancer."),
     "resume": ("balancing:resume", "Let the balancer go on."),
-    "cluster": ("balancing:app", "The cluster as a whole: switch on the features of a new release."),
+    "cluster": ("balancing:app", "The cluster as a whole: its features, timing and leaders."),
     "session": ("session:app", "Sessions of clients, and the locks and leases that they hold."),
     "quota": ("quota:app", "Quotas of namespaces."),
     "snapshot": ("snapshot:app", "Backups of the whole cluster: save, verify, restore."),

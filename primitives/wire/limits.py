@@ -49,6 +49,9 @@ TTL_MS_MAX: Final = 1 << 42
 """139 years."""
 SESSION_TIMEOUT_MS_MIN: Final = 500
 SESSION_TIMEOUT_MS_MAX: Final = 3_600_000
+ELECTION_MS: Final = 500
+"""The usual election timeout, and the shortest."""
+ELECTION_MS_MAX: Final = 10_000
 LOOK_MS: Final = 30_000
 """How often a group checks whether a lock, read-write lock or election is in use."""
 LOCK_IDLE_MS: Final = 30_000

@@ -7,11 +7,13 @@ from typing import Any, Final
 from quorate.primitives.errors import Compacted, PermissionDenied, ProtocolError
 from quorate.primitives.levels import LEVEL_OF_HOLDS
 from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import ELECTION_MS, ELECTION_MS_MAX
 from quorate.primitives.wire.succession import is_successor
 from quorate.router.session.calls import SessionContext
 from quorate.router.session.connections import Connections
 from quorate.router.session.dispatcher import Dispatcher
 from quorate.router.session.routes import NodeLink
+from quorate.router.session.settings import SessionSettings
 from quorate.router.session.watches import Watches
 from quorate.router.shardmap import ShardMap
 from quorate.router.wire.connection import Seen, accept_welcome, decode_refused, decode_welcome
@@ -27,11 +29,13 @@ BOOTS_MAX: Final = 4
 class ClusterUpdates:
     """Applies news about the cluster to calls and watches."""
 
-    __slots__ = ("_boot_ids", "_cluster_id", "_connections", "_context", "_dispatcher", "_watches")
+    __slots__ = ("_boot_ids", "_cluster_id", "_connections", "_context", "_dispatcher", "_given", "_watches")
 
     def __init__(
-        self, context: SessionContext, connections: Connections, dispatcher: Dispatcher, watches: Watches
+        self, context: SessionContext, connections: Connections, dispatcher: Dispatcher, watches: Watches,
+        given: SessionSettings,
     ) -> None:
+        self._given: Final = given
         self._context: Final = context
         self._connections: Final = connections
         self._dispatcher: Final = dispatcher
@@ -91,10 +95,17 @@ class ClusterUpdates:
 
     def on_map(self, now_ms: int, items: list[Any], blob: bytes) -> None:
         """Handles a shard map: routes calls and watches to the groups that own their slots now. Nothing in
-        place of a map says that the node has no newer one. ``items`` may have the cluster's level."""
+        place of a map says that the node has no newer one. ``items`` may have the cluster's level, and its
+        election timeout."""
         self._connections.map_came(now_ms)
         if items and type(items[0]) is int and items[0] >= LEVEL_OF_HOLDS:
             self._context.has_level_of_holds = True
+        if items:
+            told = items[1] if len(items) > 1 else None
+            election_ms = min(max(told, ELECTION_MS), ELECTION_MS_MAX) if type(told) is int else ELECTION_MS
+            settings = self._context.settings
+            if election_ms != settings.election_ms:  # No group is known before the first map.
+                settings.follow(self._given, election_ms, has_leases=self._context.shard_map is not None)
         if not blob:
             self._up_to_date()
             return

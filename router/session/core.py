@@ -9,6 +9,7 @@ has to do. The core never blocks, reads no clock, and keeps no more than its set
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 from quorate.primitives.errors import (
@@ -88,11 +89,12 @@ class SessionCore:
 
     def __init__(
         self, session_id: bytes, addresses: Sequence[str], random: Random, *, name: str = "",
-        settings: SessionSettings = SessionSettings(),  # noqa: B008  # immutable, so safe to share
+        settings: SessionSettings = SessionSettings(),  # noqa: B008  # only a copy is changed
         token: Callable[[str], str] | None = None, identity: str = "",
     ) -> None:
         """``identity`` names the files with the client's token and certificate. Their contents may change."""
         self.session_id: Final = session_id
+        given, settings = settings, replace(settings)
         self.settings: Final = settings
         self._context: Final = SessionContext(session_id, settings, random)
         self._connections: Final = Connections(addresses, random, name, settings, token)
@@ -108,7 +110,7 @@ class SessionCore:
         self._dirty: Final = self._dispatcher.dirty
         self.catalog: Final = CatalogRequests(self._dispatcher)
         self._cluster: Final = ClusterUpdates(
-            self._context, self._connections, self._dispatcher, self.watches
+            self._context, self._connections, self._dispatcher, self.watches, given
         )
         self._calm_ms: Final[dict[GroupId, int]] = {}
         """For each group that has stalled: until when another stall counts as a repetition. The client waits
@@ -622,7 +624,7 @@ class SessionCore:
     def _tick_group(self, now_ms: int, group: GroupSession) -> None:
         group.check_leases(now_ms)
         group.retry_refused(now_ms)
-        if group.stall_ms > self.settings.stall_ms and now_ms >= self._calm_ms.get(group.group, 0):
+        if group.stall_ms != self.settings.stall_ms and now_ms >= self._calm_ms.get(group.group, 0):
             group.stall_ms = self.settings.stall_ms
         if group.is_stalled(now_ms):
             self._stalled(now_ms, group)

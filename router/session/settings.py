@@ -5,16 +5,27 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from quorate.primitives.wire.limits import ANSWERS_STORED_MAX, SESSION_TIMEOUT_MS_MAX, SESSION_TIMEOUT_MS_MIN
+from quorate.primitives.wire.limits import (
+    ANSWERS_STORED_MAX,
+    ELECTION_MS,
+    SESSION_TIMEOUT_MS_MAX,
+    SESSION_TIMEOUT_MS_MIN,
+)
 
 FAILOVER_MS: Final = 2500
 """How long a lease should last after a leader has frozen, if its timeout permits."""
 
 
-@dataclass(frozen=True, slots=True)
+def shortest_timeout_ms(election_ms: int) -> int:
+    """The shortest session timeout of a cluster. With a raised election timeout, a lease outlasts two of them
+    without a leader, and the calls before and after."""
+    return SESSION_TIMEOUT_MS_MIN if election_ms <= ELECTION_MS else 4 * election_ms
+
+
+@dataclass(slots=True)
 class SessionSettings:
-    """The defaults suit a client on the cluster's own network. Raises ValueError for a timeout out of range.
-    """
+    """The defaults suit a cluster with the usual election timeout. Each session has its own copy, which
+    follows the cluster. Raises ValueError for a timeout out of range."""
 
     timeout_ms: int = 10_000
     """A group keeps the session's lease for this long after it last heard from the client."""
@@ -58,12 +69,26 @@ class SessionSettings:
     """The client ends a lease that was unused for this long."""
     names_max: int = 4096
     """Resolved names that the client remembers."""
+    election_ms: int = ELECTION_MS
+    """The cluster's election timeout."""
 
     def __post_init__(self) -> None:
         if not SESSION_TIMEOUT_MS_MIN <= self.timeout_ms <= SESSION_TIMEOUT_MS_MAX:
             low, high = SESSION_TIMEOUT_MS_MIN / 1000, SESSION_TIMEOUT_MS_MAX / 1000
             asked = self.timeout_ms / 1000
             raise ValueError(f"session_timeout must be {low} to {high:.0f} seconds, not {asked}")
+
+    def follow(self, given: SessionSettings, election_ms: int, *, has_leases: bool) -> None:
+        """Stretches the ``given`` patience with the cluster's election timeout. The session timeout can only
+        be raised before the first lease: groups keep the one that a lease began with."""
+        self.election_ms = election_ms
+        self.stall_ms = given.stall_ms * election_ms // ELECTION_MS
+        self.stall_max_ms = max(given.stall_max_ms, self.stall_ms)
+        self.avoid_ms = given.avoid_ms * election_ms // ELECTION_MS
+        self.probe_ms = given.probe_ms * election_ms // ELECTION_MS
+        self.silence_ms = given.silence_ms * election_ms // ELECTION_MS
+        if not has_leases:
+            self.timeout_ms = max(given.timeout_ms, shortest_timeout_ms(election_ms))
 
     @property
     def lease_ms(self) -> int:
@@ -74,7 +99,8 @@ class SessionSettings:
     def keepalive_ms(self) -> int:
         """Interval between keepalives while they are confirmed. If a leader freezes, the lease lasts until
         the client has noticed, and another node leads."""
-        return min(self.timeout_ms // 3, max(self.timeout_ms // 6, self.timeout_ms - FAILOVER_MS))
+        failover_ms = FAILOVER_MS * self.election_ms // ELECTION_MS
+        return min(self.timeout_ms // 3, max(self.timeout_ms // 6, self.timeout_ms - failover_ms))
 
     @property
     def keepalive_urgent_ms(self) -> int:

@@ -18,7 +18,7 @@ from quorate.router.session.settings import Backoff
 class Pace:
     """How a group answers this client, and when to send to it again."""
 
-    __slots__ = ("_random", "_stall_first_ms", "backoff", "blocked_until_ms", "stall_ms", "waiting_since_ms")
+    __slots__ = ("_random", "_settings", "backoff", "blocked_until_ms", "stall_ms", "waiting_since_ms")
 
     def __init__(self, context: SessionContext) -> None:
         settings = context.settings
@@ -28,7 +28,7 @@ class Pace:
         """Nothing is sent before this time."""
         self.waiting_since_ms: int | None = None
         """Since when an answer is outstanding that should come at once; None if there is none."""
-        self._stall_first_ms: Final = settings.stall_ms
+        self._settings: Final = settings
         self.stall_ms = settings.stall_ms
         """How long to wait for such an answer before trying another node."""
 
@@ -50,7 +50,7 @@ class Pace:
         """The group served a request."""
         if self.backoff.tries:
             self.backoff.reset()
-            self.stall_ms = self._stall_first_ms
+            self.stall_ms = self._settings.stall_ms
 
 
 class SlotCommands:

@@ -100,7 +100,7 @@ ENVELOPES: Final[dict[int, str]] = {
     FrameKind.WELCOME: "[version, cluster id, node id, boot id, map version]",
     FrameKind.REFUSED: "[code, text]",
     FrameKind.MAP_REQUEST: "[] or [map version]; with the feature 'joins' [map version, true]",
-    FrameKind.MAP: "[], or [level] if the request had two items",
+    FrameKind.MAP: "[], or [level] or [level, election timeout] if the request had two items",
     FrameKind.KEEPALIVE: (
         "[n, session id, [[group, session number], …]]; with the feature 'moves' [[group, session number,"
         " slot, map version], …]"

@@ -79,6 +79,7 @@ TARGETS: Final[dict[str, str]] = {
     "upgrade": "level {0}", "pause": "paused: {0}", "rebalance": "slots",
     "member-remove": "{node0}, cancelled: {1}", "member-replace": "{node0} by {node1}",
     "spare-after": "{0} s", "group-add": "{0} groups", "group-remove": "groups {rest}",
+    "timing": "election {0} ms, heartbeat {1} ms", "leader-zone": "zone {0}",
     "group-split": "group {0}", "slot-move": "slots {rest} to group {0}",
     "access-switch": "on: {0}", "user-set": "user {0}, roles {1}", "user-remove": "user {0}",
     "role-set": "role {0}, right {1}{grant}",

@@ -20,6 +20,7 @@ from quorate.shards.admin.outcome import Outcome, Refusal
 from quorate.shards.admin.outcome import check_types as _check
 from quorate.shards.admin.processes import REFUSALS, process_without_level
 from quorate.shards.admin.user_admin import AccessAdministration
+from quorate.shards.balancing.nodes import ZONE
 from quorate.shards.balancing.planner import place_new_group, replicas_wanted, spare_after_s
 from quorate.shards.balancing.preview import whole_plan
 from quorate.shards.balancing.slots import EVEN, emptied_groups, slots_left
@@ -35,6 +36,7 @@ from quorate.shards.system.records import (
     setting_record,
 )
 from quorate.shards.system.state import NODE_STATES, ClusterState, Member, NodeState, ReplicaRole, Setting
+from quorate.shards.system.timing import USUAL, Timing, describe_timing, timing_of
 
 PLANNED_STEPS_MAX: Final = 1000
 """Steps of a plan that is only shown."""
@@ -72,7 +74,7 @@ class ClusterAdministration:
         self.operations: Final[dict[str, Callable[[ClusterState, list[Any]], Outcome]]] = {
             "cluster": self._describe, "plan": self._plan, "upgrade": self._upgrade, "pause": self._pause,
             "rebalance": self._rebalance, "member-remove": self._remove, "member-replace": self._replace,
-            "spare-after": self._spare_after,
+            "spare-after": self._spare_after, "timing": self._timing, "leader-zone": self._leader_zone,
             "group-add": self._add_groups, "group-remove": self._remove_groups, "group-split": self._split,
             "slot-move": self._move_slots, "quota-set": self._set_quota, "quotas": self._quotas,
             "limits-set": self._set_limits,
@@ -142,7 +144,8 @@ class ClusterAdministration:
             "balancing": self._is_balancing(self._now_ms), "slots_left": slots_left(cluster),
             "evening_out_slots": cluster.settings.get(Setting.SLOTS) == EVEN,
             "emptied_groups": [int(group) for group in emptied_groups(cluster)],
-            "spare_after_s": spare_after_s(cluster),
+            "spare_after_s": spare_after_s(cluster), **describe_timing(timing_of(cluster)),
+            "leader_zone": cluster.settings.get(Setting.LEADER_ZONE),
         })
 
     def _plan(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
@@ -277,6 +280,27 @@ class ClusterAdministration:
         if not SPARE_AFTER_MIN_S <= seconds < math.inf:
             raise Refusal(f"a spare waits at least {SPARE_AFTER_MIN_S} s, not {seconds:g} s")
         return Outcome({"spare_after_s": seconds}, [setting_record(Setting.SPARE_AFTER, seconds)])
+
+    def _timing(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[election timeout, heartbeat interval]``, in milliseconds; -1 keeps one as it is."""
+        _check(arguments, [int, int])
+        timing = Timing(*[
+            old if new == -1 else new for old, new in zip(timing_of(cluster), arguments, strict=True)
+        ])
+        if objection := timing.objection():
+            raise Refusal(objection)
+        value = None if timing == USUAL else [timing.election_ms, timing.heartbeat_ms]
+        return Outcome(describe_timing(timing), [setting_record(Setting.TIMING, value)])
+
+    def _leader_zone(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
+        """``[zone]``: lets the nodes of a zone lead the groups; empty: those of all zones."""
+        _check(arguments, [str])
+        zone = arguments[0] or None
+        zones = {dict(one.labels).get(ZONE, "") for one in cluster.members.values()} - {""}
+        if zone is not None and zone not in zones:
+            known = f"there are {', '.join(sorted(zones))}" if zones else "start nodes with --label zone=NAME"
+            raise Refusal(f"no node is in the zone {zone[:100]!r}: {known}")
+        return Outcome({"leader_zone": zone}, [setting_record(Setting.LEADER_ZONE, zone)])
 
     def _set_quota(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[namespace, keys]``: limits the keys of a namespace; 0: removes all its limits."""

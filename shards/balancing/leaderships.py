@@ -1,5 +1,7 @@
 """Evens out which node each group prefers as its leader: first the number of groups, then their load.
 
+If a zone is preferred, its nodes get all groups that they have a replica of, and only they are evened out.
+
 Only the order of a placement changes, so no data moves. A node with too many groups may share none with the
 node that has too few. Then the surplus is passed on along a path of nodes, by one group each.
 """
@@ -11,7 +13,7 @@ from typing import Final
 
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.shards.balancing.nodes import NodeUse
-from quorate.shards.system.state import ClusterState, NodeState, PlacedReplica
+from quorate.shards.system.state import ClusterState, NodeState, PlacedReplica, Setting
 
 Placed = tuple[PlacedReplica, ...]
 Change = tuple[GroupId, Placed, str]
@@ -27,6 +29,12 @@ def even_out_leaderships(
 ) -> list[Change]:
     """New placements of some of ``groups``, whose replicas all stay. Updates the counts of ``nodes``."""
     active = [use for use in nodes.values() if use.state == NodeState.ACTIVE and use.is_up]
+    zone = state.settings.get(Setting.LEADER_ZONE)
+    preferred = {use.id: use for use in active if use.zone == zone}
+    if preferred:
+        active = list(preferred.values())
+        if drawn := _draw_into_zone(state, groups, nodes, preferred, load, changes_max):
+            return drawn
     if len(active) < 2:
         return []
     counts = [use.leaderships for use in active]
@@ -46,6 +54,22 @@ def even_out_leaderships(
         if pair is None:
             break
         changes += [led.hand_over(group, to, load) for group, to in pair]
+    return changes
+
+
+def _draw_into_zone(
+    state: ClusterState, groups: Sequence[GroupId], nodes: Mapping[NodeId, NodeUse],
+    preferred: Mapping[NodeId, NodeUse], load: Mapping[GroupId, int], changes_max: int,
+) -> list[Change]:
+    """Hands groups that another zone should lead to the ``preferred`` nodes."""
+    zone = state.settings[Setting.LEADER_ZONE]
+    outside = [group for group in groups if nodes[state.placements[group][0].node].zone != zone]
+    led = _Leaderships(state, outside, nodes)
+    changes: list[Change] = []
+    for group in outside:
+        heirs = [preferred[one.node] for one in state.placements[group] if one.node in preferred]
+        if heirs and len(changes) < changes_max:
+            changes.append(led.hand_over(group, max(heirs, key=_by_leaderships).id, load))
     return changes
 
 
@@ -93,13 +117,14 @@ class _Leaderships:
         fewest = min(use.leaderships for use in active)
         sources = [use for use in active if use.leaderships - fewest >= 2]
         sources.sort(key=_by_leaderships)
+        allowed = {use.id for use in active}
         for source in sources:
             before: dict[NodeId, NodeId] = {source.id: source.id}
             queue = [source.id]
             for node in queue:
                 for heir, groups in self._groups.get(node, {}).items():
                     use = self._nodes[heir]
-                    if heir in before or not groups or use.state != NodeState.ACTIVE or not use.is_up:
+                    if heir in before or not groups or heir not in allowed:
                         continue
                     before[heir] = node
                     if source.leaderships - use.leaderships >= 2:

@@ -181,11 +181,13 @@ class _Planner:
         """The node that should lead all groups, if the cluster was founded so."""
         if self._state.settings.get(Setting.LEADERS) != Setting.TOGETHER:
             return None
-        found: NodeUse | None = None
-        for use in self._nodes.values():
-            if use.state == NodeState.ACTIVE and (found is None or use.leaderships > found.leaderships):
-                found = use
-        return found
+        active = [use for use in self._nodes.values() if use.state == NodeState.ACTIVE]
+        return max(self._in_leader_zone(active), key=_leaderships, default=None)
+
+    def _in_leader_zone(self, uses: list[NodeUse]) -> list[NodeUse]:
+        """Those in the zone that is preferred for leaders; all if there are none."""
+        zone = self._state.settings.get(Setting.LEADER_ZONE)
+        return [use for use in uses if use.zone == zone] or uses
 
     def steps(self) -> list[Step]:
         """Plans all that may change now."""
@@ -502,6 +504,7 @@ class _Planner:
             uses = [self._nodes[one.node] for one in placed]
             if self._central is None:
                 uses.sort(key=_leaderships)
+                uses = list(dict.fromkeys([*self._in_leader_zone(uses), *uses]))
             if uses:
                 uses[0].leaderships += 1
             found.append([use.id for use in uses])

@@ -49,6 +49,7 @@ from quorate.shards.messages.wire import (
 from quorate.shards.ports.effects import Priority
 from quorate.shards.ports.requests import Origin
 from quorate.shards.system.known_cluster import KnownCluster
+from quorate.shards.system.timing import USUAL, timing_of
 from quorate.shards.telemetry.traces import decode_contexts
 from quorate.shards.watches.group_watches import ended_frame
 
@@ -202,11 +203,13 @@ class Dispatch:
 
     def _send_map(self, connection: int, envelope: list[Any]) -> None:
         """Sends the shard map, or nothing in its place if the client named a version that is as new. A
-        client may ask for the cluster's level with it."""
+        client may ask for the cluster's level and election timeout with it."""
         shard_map, state = self._cluster.shard_map, self._cluster.state
         if shard_map is None:
             raise ProtocolError("the cluster has not formed yet")
         items = [state.level] if state is not None and len(envelope) > 1 and envelope[1] is True else []
+        if items and (election_ms := timing_of(state).election_ms) != USUAL.election_ms:
+            items.append(election_ms)
         if envelope and _is_number(envelope[0]) and envelope[0] >= shard_map.version:
             self._out.client(connection, encode_control(FrameKind.MAP, items))
             return

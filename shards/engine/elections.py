@@ -24,8 +24,8 @@ from quorate.shards.ports.settings import EngineSettings
 
 FEW: Final = 16
 """So many groups without a leader need no turns."""
-CHECK_TICKS: Final = 40
-"""If no group gets a leader in this time, other ones have their turn."""
+CHECK_TIMEOUTS: Final = 4
+"""If no group gets a leader in so many election timeouts, other ones have their turn."""
 PREFERRED_MS: Final = 1500
 """For so long the first replica of a new group tries to become its leader. It asks for pre-votes like any
 other, so it cannot depose one."""
@@ -35,6 +35,7 @@ class Elections:
     """The groups of a node that wait for a leader."""
 
     __slots__ = (
+        "_election_ticks",
         "_groups",
         "_helps",
         "_is_sorted",
@@ -44,7 +45,6 @@ class Elections:
         "_others",
         "_present",
         "_quiet_ticks",
-        "_settings",
         "_ticks",
         "_turns",
     )
@@ -55,7 +55,7 @@ class Elections:
         """``present``: this node and the peers that are up, as they come and go."""
         self._node: Final = node
         self._groups: Final = groups
-        self._settings: Final = settings
+        self._election_ticks = settings.raft.election_ticks
         self._present: Final = present
         self._mine: dict[GroupId, GroupDriver] = {}
         """Groups for which this node will stand."""
@@ -67,7 +67,7 @@ class Elections:
         """Whether this node stands for the groups of other nodes as well."""
         self._is_sorted = True
         """Whether ``_mine`` and ``_others`` fit the nodes that are up."""
-        self._quiet_ticks = self._settings.raft.election_ticks
+        self._quiet_ticks = self._election_ticks
         """Ticks until this node stands for groups that were stored here. Their leaders may make themselves
         known."""
         self._ticks = 0
@@ -83,6 +83,12 @@ class Elections:
     def are_waiting(self) -> bool:
         """Whether groups without a leader wait for their turn."""
         return bool(self._mine or self._others)
+
+    def retime(self, election_ticks: int) -> None:
+        """Takes another election timeout."""
+        self._election_ticks = election_ticks
+        if self._quiet_ticks:
+            self._quiet_ticks = election_ticks
 
     def nodes_changed(self) -> None:
         """Nodes have come or gone, or groups are placed on other ones."""
@@ -124,7 +130,7 @@ class Elections:
         if not self._is_sorted:
             self._sort_again()
         self._ticks += ticks
-        if self._ticks >= CHECK_TICKS:
+        if self._ticks >= CHECK_TIMEOUTS * self._election_ticks:
             self._check()
         if len(self._mine) + len(self._others) + len(running) <= FEW:
             for driver in (*self._mine.values(), *self._others.values()):

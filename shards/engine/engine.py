@@ -10,6 +10,7 @@ The engine creates its parts, gives each what it needs, and calls them in order.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
 from quorate.primitives.errors import ProtocolError
@@ -54,6 +55,7 @@ from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.placement import Founding, Placement
 from quorate.shards.system.state import ClusterState
+from quorate.shards.system.timing import USUAL, Timing, timing_of
 from quorate.shards.telemetry.counts import Counts
 from quorate.shards.telemetry.journal import Journal
 
@@ -124,6 +126,7 @@ class Engine:
         )
 
         # Who leads, and who is there.
+        self.timing = USUAL
         self._ticks: Final = Ticks(now_ms, settings.tick_ms, settings.raft.heartbeat_ticks)
         self._presence: Final = Presence(node, up, out.peer, settings.raft)
         self._resting: Final = Resting(here, self._presence.present, settings.tick_ms)
@@ -480,11 +483,24 @@ class Engine:
             if self._on_state is not None:
                 self._on_state(self.cluster)
             self.journal.state_changed(now_ms, self.cluster)
+        if timing_of(self.cluster) != self.timing:
+            self._retime(timing_of(self.cluster))
         self._serving.access.refresh()
         self._replicas.state_changed(now_ms)
         self._elections.nodes_changed()
         self._jobs.members.state_changed(self.placement.changed)
         self.moves.state_changed()
+
+    def _retime(self, timing: Timing) -> None:
+        self.timing, tick_ms = timing, self.settings.tick_ms
+        config = replace(
+            self.settings.raft, election_ticks=timing.election_ms // tick_ms,
+            heartbeat_ticks=timing.heartbeat_ms // tick_ms,
+        )
+        self._replicas.retime(config)
+        self._presence.retime(config)
+        self._elections.retime(config.election_ticks)
+        self._ticks.heartbeat_ticks = config.heartbeat_ticks
 
     def _pass_turn_on(self) -> None:
         """Ends the turn of a group whose timers were applied, or that has none to fire."""

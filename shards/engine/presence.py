@@ -28,12 +28,17 @@ class Presence:
     def __init__(self, node: NodeId, up: Mapping[NodeId, bytes], send: SendToPeer, config: Config) -> None:
         self._connected: Final = up
         self._send: Final = send
-        self._config: Final = config
+        self._config = config
         self.present: Final[set[NodeId]] = {node}
         """They, and this node."""
         self._silence: Final[dict[NodeId, int]] = {}
         """Ticks since something came from each connected peer that gives signs of life."""
         self._unsent_ticks = 0
+
+    def retime(self, config: Config) -> None:
+        """Takes other timeouts, which begin now."""
+        self._config = config
+        self._silence.update(dict.fromkeys(self._silence, 0))
 
     def peer_up(self, node: NodeId) -> None:
         """A peer has connected."""

@@ -16,7 +16,7 @@ from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.tables import CacheBudget
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.replica import Replica
-from quorate.raftgroup.types import ReplicaId
+from quorate.raftgroup.types import Config, ReplicaId
 from quorate.shards.engine.elections import PREFERRED_MS
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.timers import TimerTurns
@@ -39,7 +39,7 @@ class Replicas:
     __slots__ = (
         "_boot_id", "_clock", "_closed", "_destroying", "_groups", "_levels", "_missing", "_opened",
         "_placement", "_random", "_settings", "_store", "_timer_turns", "_tombstones", "_writer", "_younger",
-        "budget",
+        "budget", "config",
     )
 
     def __init__(
@@ -64,6 +64,8 @@ class Replicas:
         self._closed: Final = closed
         self.budget: Final = CacheBudget(settings.cache_bytes)
         """The memory for the caches of all groups."""
+        self.config = settings.raft
+        """That of all replicas, with the cluster's timing."""
         self._tombstones: Final = dict(store.tombstones())
         self._destroying: dict[GroupId, int] = {}
         """Destroyed replicas whose write the store has refused for now, with its round."""
@@ -104,7 +106,7 @@ class Replicas:
             hard_state = hard_state._replace(commit=stored.applied)
         replica = Replica(
             stored.identity.replica, stored.membership, hard_state, self._store.log(group), stored.applied,
-            self._settings.raft, self._random, unsynced=former is not None,
+            self.config, self._random, unsynced=former is not None,
         )
         nodes = self._placement.nodes_of(group)
         driver = GroupDriver(
@@ -120,6 +122,12 @@ class Replicas:
         self._groups[group] = driver
         self._opened(driver, stored)
         return driver
+
+    def retime(self, config: Config) -> None:
+        """Gives all replicas other timeouts."""
+        self.config = config
+        for driver in self._groups.values():
+            driver.replica.retime(config)
 
     def open_state(self, group: GroupId, epoch: int) -> Applier:
         """Opens a group's state from the store."""

@@ -15,11 +15,11 @@ SLEPT_TICKS_MAX: Final = 3
 class Ticks:
     """Counts ticks of ``tick_ms`` from ``now_ms`` on."""
 
-    __slots__ = ("_at_ms", "_heartbeat_ticks", "_skipped", "_tick_ms", "are_new", "number")
+    __slots__ = ("_at_ms", "_skipped", "_tick_ms", "are_new", "heartbeat_ticks", "number")
 
     def __init__(self, now_ms: int, tick_ms: int, heartbeat_ticks: int) -> None:
         self._tick_ms: Final = tick_ms
-        self._heartbeat_ticks: Final = heartbeat_ticks
+        self.heartbeat_ticks = heartbeat_ticks
         self._at_ms = now_ms + tick_ms
         self._skipped = 0
         """How many of the next ticks the node sleeps through."""
@@ -49,8 +49,8 @@ class Ticks:
         self.are_new = False
         self._skipped = 0
         if rests:
-            passed = self.number % self._heartbeat_ticks
-            ticks = self._heartbeat_ticks - 1 - passed if leads else self._heartbeat_ticks + 1
+            passed = self.number % self.heartbeat_ticks
+            ticks = self.heartbeat_ticks - 1 - passed if leads else self.heartbeat_ticks + 1
             self._skipped = min(ticks, SLEPT_TICKS_MAX)
 
     def end_sleep(self) -> None:

@@ -233,14 +233,14 @@ class Driver:
         self._waker.wake()
 
     async def hand_over(self) -> None:
-        """Hands this node's leaderships to other nodes, before it stops. Takes at most ``HAND_OVER_S``, and
-        returns at once if no other node can lead. Rounds go on meanwhile."""
+        """Hands this node's leaderships to other nodes, before it stops. Takes at most ``HAND_OVER_S`` or
+        an election timeout, and returns at once if no other node can lead. Rounds go on meanwhile."""
         if not self._running:
             return
         self._left = trio.Event()
         self._leaderships.leave()
         self._waker.wake()
-        with trio.move_on_after(HAND_OVER_S):
+        with trio.move_on_after(max(HAND_OVER_S, self._engine.timing.election_ms / 1000)):
             await self._left.wait()
 
     @trio.lowlevel.enable_ki_protection

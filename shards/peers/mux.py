@@ -157,6 +157,8 @@ class Mux:
         self._owner: Final = owner
         self._random: Final = random
         self._timing: Final = timing
+        self.patience = 1.0
+        """A peer may be silent for so many times the usual number of beats."""
         self._network: Final = network
         self._poller: Final = poller
         self._up: dict[str, PeerLink] = {}
@@ -250,7 +252,7 @@ class Mux:
                 await trio.sleep(self._timing.beat_s)
                 for peer in list(self._up.values()):
                     with Contained(_WHAT, peer.link.close):
-                        peer.beat(self._timing.silent_beats_max)
+                        peer.beat(round(self._timing.silent_beats_max * self.patience))
 
     @trio.lowlevel.enable_ki_protection
     async def _accept(self, stream: Any) -> None:

@@ -22,6 +22,7 @@ from quorate.shards.process.logs import log
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.placement import Founding
 from quorate.shards.system.state import ClusterState
+from quorate.shards.system.timing import USUAL, timing_of
 
 
 class EnginePort(Protocol):
@@ -57,6 +58,9 @@ class EnginePort(Protocol):
 
 class Connections(Protocol):
     """What :class:`Peers` needs of the multiplexer."""
+
+    patience: float
+    """The cluster's election timeout, as a multiple of the usual one."""
 
     def tell_all(self, statement: bytes) -> None:
         """Sends this node's changed statement to every peer that is up."""
@@ -214,6 +218,7 @@ class Peers:
             if address is not None:
                 addresses[info.name] = address
         if self.connections is not None:
+            self.connections.patience = timing_of(state).election_ms / USUAL.election_ms
             self.connections.follow(addresses)
             for name, peer in list(self._up.items()):
                 refusal = self._objection(state, peer.hello)

@@ -10,9 +10,12 @@ from quorate.ops.cli.exits import notice
 from quorate.ops.cli.output import Answer, Rows, write_result
 from quorate.ops.cli.program import App
 from quorate.ops.commands.cluster.changes import Cluster, changing_slowly, slots_to_move, wait_until
+from quorate.ops.commands.cluster.distance import leader_zone, timing
 from quorate.primitives.levels import LEVEL
 
-app: Final = App("cluster", help="The cluster as a whole: switch on the features of a new release.")
+app: Final = App("cluster", help="The cluster as a whole: its features, timing and leaders.")
+app.command(timing)
+app.command(leader_zone)
 
 
 @app.command

@@ -29,7 +29,7 @@ async def grant(space: KeySpace, request: Message, random: Random) -> Fields:
     """``LeaseGrant``"""
     if request.TTL > TTL_S_MAX:
         raise refusal(Refusal.TTL_TOO_LARGE)
-    ttl_s = max(TTL_S_MIN, request.TTL)
+    ttl_s = max(TTL_S_MIN, space.shortest_lease_s, request.TTL)
     while True:
         lease = request.ID or random.randint(1, INT_MAX)
         answer = await grant_etcd_lease(space.command, space.query, lease, ttl_s)

@@ -1,0 +1,76 @@
+"""``quorate cluster timing`` and ``cluster leader-zone``: settings for nodes that are far apart."""
+
+from __future__ import annotations
+
+from typing import Annotated, Final
+
+from quorate.ops.cli.arguments import Flag, Seconds
+from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
+from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.cli.output import Answer, write_result
+from quorate.ops.cli.program import Parameter
+from quorate.ops.cli.values import show_seconds
+
+_TIMING: Final = {
+    "election_s": "election timeout", "heartbeat_s": "heartbeat",
+    "session_timeout_min_s": "shortest session timeout",
+}
+_OLDER: Final = "the leader of group 0 runs an older release, which lacks this setting: upgrade every node"
+
+
+async def timing(
+    *, election: Seconds | None = None, heartbeat: Seconds | None = None, common: Common = DEFAULTS
+) -> int:
+    """Set the election timeout and the heartbeat interval of all nodes, or print them.
+
+    A longer timeout avoids needless elections on a slow network, and replaces a lost leader later. Clients
+    become as much more patient. Those that connect later get a session timeout of at least four election
+    timeouts.
+
+    Parameters
+    ----------
+    election
+        From 500ms, the default, to 10s. Choose five times the longest round trip between two nodes.
+    heartbeat
+        From 50ms to a quarter of the election timeout. The default is 100ms.
+    """
+    if election is None and heartbeat is None:
+        async with reading(common) as client:
+            found = await administer(client, "cluster")
+    else:
+        wanted = [-1 if one is None else round(min(one, 1e9) * 1000) for one in (election, heartbeat)]
+        async with changing(common) as client:
+            found = await administer(client, "timing", *wanted)
+    if "election_s" not in found:
+        raise Failure(_OLDER)
+    text = ", ".join(f"{words} {show_seconds(found[name])}" for name, words in _TIMING.items())
+    return await write_result(common.write, Answer({name: found[name] for name in _TIMING}, text))
+
+
+async def leader_zone(
+    zone: Annotated[str, Parameter(metavar="ZONE")] | None = None, /, *, clear: Flag = False,
+    common: Common = DEFAULTS,
+) -> int:
+    """Let the nodes of one zone lead the groups, or print that zone without ZONE.
+
+    Programs in that zone then save a round trip in each call. Other zones lead while it is down.
+
+    Parameters
+    ----------
+    zone
+        The value of the nodes' `--label zone=…`.
+    clear
+        Spread the leaders over all zones again.
+    """
+    if zone is not None and (clear or not zone):
+        raise UsageError("name a zone, or use --clear to prefer none")
+    if zone is None and not clear:
+        async with reading(common) as client:
+            found = await administer(client, "cluster")
+    else:
+        async with changing(common) as client:
+            found = await administer(client, "leader-zone", zone or "")
+    if "leader_zone" not in found:
+        raise Failure(_OLDER)
+    chosen = found["leader_zone"]
+    return await write_result(common.write, Answer({"leader_zone": chosen}, chosen or "no zone is preferred"))

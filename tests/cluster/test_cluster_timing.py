@@ -1,0 +1,38 @@
+"""Clients follow the cluster's election timeout."""
+
+import pytest
+import trio
+
+import quorate
+from quorate.ops.cli import app
+from quorate.testing import cluster
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+
+async def test_new_clients_get_a_longer_session_timeout_and_running_ones_only_more_patience(capsys):
+    async def command(*words):
+        code = await trio.to_thread.run_sync(app.run, ["cluster", "timing", *words, "--url", running.url])
+        printed = capsys.readouterr()
+        return code, (printed.out + printed.err).strip()
+
+    async def registered_ms(client, name):
+        await client.lock(name).acquire()
+        return {one["timeout_ms"] for one in await client.admin("session", client.session.id)}
+
+    async with cluster(nodes=1) as running, quorate.connect(running.url, session_timeout=30) as early:
+        with trio.fail_after(GUARD_S):
+            usual = "election timeout 500ms, heartbeat 100ms, shortest session timeout 500ms"
+            assert await command() == (0, usual)
+            assert await registered_ms(early, "first") == {30_000}
+            raised = "election timeout 10s, heartbeat 100ms, shortest session timeout 40s"
+            assert await command("--election", "10s") == await command() == (0, raised)
+            assert (await command("--heartbeat", "3s"))[0] == 1
+
+            await early.shard_map()
+            settings = early.driver.core.settings
+            assert (settings.probe_ms, settings.timeout_ms) == (10_000, 30_000)
+            for asked_s, expected_ms in ((1, 40_000), (50, 50_000)):
+                async with quorate.connect(running.url, session_timeout=asked_s) as late:
+                    assert await registered_ms(late, f"lock {asked_s}") == {expected_ms}
