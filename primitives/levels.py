@@ -53,5 +53,8 @@ LEVEL_OF_HOLDS: Final = 8
 LEVEL_OF_LARGE_KEY_SPACES: Final = 9
 """Key spaces give whole answers at any size, and their leases outlast a leader change."""
 
-LEVEL: Final = 9
+LEVEL_OF_COMPUTERS: Final = 10
+"""Several nodes share a computer, which the balancer gives at most one voter of a group."""
+
+LEVEL: Final = 10
 """The highest level that this release knows."""

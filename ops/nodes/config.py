@@ -114,6 +114,7 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     database_schema: str | None = None
     database_failover: Failover | None = None
     takeover: str | float | None = None
+    processes: int | str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +169,8 @@ class Settings:
     grpc: Address | None = None
     database: DatabaseConfig | None = None
     """The database that keeps the data; then ``data`` means nothing. None: the nodes' disks keep it."""
+    leaves: bool = False
+    """Whether the node asks the cluster to remove it, since its computer is to run fewer processes."""
 
 
 def merge(flags: Options, file: Options | None) -> Options:
@@ -193,6 +196,8 @@ def as_flags(options: Options) -> tuple[str, ...]:
 
 def settings(options: Options) -> Settings:
     """Checks ``options`` and adds defaults. Raises Failure."""
+    if options.processes not in (None, 1, "1"):
+        raise Failure(f"processes = {options.processes}: only `quorate serve` runs several: leave it out")
     database = _database(options)
     if database is None:
         name = check_node_name(_required(options.name, "name"))

@@ -114,7 +114,7 @@ def measure(folder: Path) -> Computer:
     drift = (clock_now - clock) / (hardware_now - hardware) - 1
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     return Computer(
-        syncs_ms=syncs, pause_ms=pause, processors=_processors(), steps=steps, clock_us=clock_us,
+        syncs_ms=syncs, pause_ms=pause, processors=processors(), steps=steps, clock_us=clock_us,
         drift=abs(drift),
         files=math.inf if hard == resource.RLIM_INFINITY else hard, memory=_memory(),
         space=disk.f_bavail * disk.f_frsize, filesystem=_filesystem(folder),
@@ -270,7 +270,7 @@ def _speed() -> tuple[float, float]:
     return _STEPS_TIMED / steps / 1e6, clock / (_STEPS_TIMED // 10) * 1e6
 
 
-def _processors() -> float:
+def processors() -> float:
     """Processors that this process may use, as far as its control groups allow."""
     count = float(len(os.sched_getaffinity(0)))
     for text in _limits("cpu.max"):

@@ -47,7 +47,8 @@ def node_config(settings: Settings) -> NodeConfig:
         clients_per_user=settings.clients_per_user, audit=settings.audit, tracing=settings.tracing,
         accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth, etcd_settings=for_etcd,
         engine=EngineSettings(
-            slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth
+            slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth,
+            leaves=settings.leaves,
         ),
     )
 

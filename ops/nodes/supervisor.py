@@ -32,6 +32,7 @@ class Service:
     command: Sequence[str]
     finished: Path | None = None
     """If this file exists when the process ends, it is not restarted."""
+    grace_s: float = GRACE_S
 
 
 class Started(NamedTuple):
@@ -82,7 +83,7 @@ async def supervise(
             was_ready = await _until_silent(process, service.name, events)
             code = await process.wait()
         finally:
-            await stop(process)
+            await stop(process, grace_s=service.grace_s)
             await _close(process)
         pause = pause_s if was_ready else min(2 * pause, PAUSE_MAX_S)
         again = restart and not (service.finished is not None and service.finished.exists())

@@ -25,6 +25,7 @@ from quorate.shards.balancing.planner import place_new_group, replicas_wanted, s
 from quorate.shards.balancing.preview import whole_plan
 from quorate.shards.balancing.slots import EVEN, emptied_groups, slots_left
 from quorate.shards.balancing.steps import Limits, Observations
+from quorate.shards.system.computers import computer_of, with_its_processes
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.levels import Levels, obstacle_to_level
 from quorate.shards.system.quotas import KINDS, Kind, quota_records, quotas, reached
@@ -195,33 +196,38 @@ class ClusterAdministration:
         _check(arguments, [int, bool])
         member = _member(cluster, arguments[0])
         name = cluster.shard_map.nodes[member.node].name
+        if computer_of(name) != name:
+            raise Refusal(f"{name} is a process of {computer_of(name)}: restart that with fewer --processes")
+        whole = with_its_processes(cluster, member)
         if arguments[1]:
             if member.state != NodeState.LEAVING:
                 raise Refusal(f"{name} is not being removed")
-            # Without a replica of group 0, the node could not serve again.
-            own = [one for one in cluster.placements[SYSTEM_GROUP] if one.node == member.node]
-            if all(one.role == ReplicaRole.LEAVING for one in own):
+            # Without a replica of group 0, a node could not serve again.
+            own = {one.node for one in cluster.placements[SYSTEM_GROUP] if one.role != ReplicaRole.LEAVING}
+            if member.node not in own:
                 raise Refusal(f"{name} has left already: add a new node in its place")
-            wanted = member._replace(state=NodeState.ACTIVE)
+            state = NodeState.ACTIVE
+            whole = [one for one in whole if one.node in own and one.state == NodeState.LEAVING]
         else:
             _check_running(cluster)
-            self._check_removal(cluster, member)
-            wanted = member._replace(state=NodeState.LEAVING)
-        value = {"node": member.node, "name": name, "state": NODE_STATES[wanted.state]}
-        return Outcome(value, [member_record(member, wanted)])
+            self._check_removal(cluster, whole)
+            state = NodeState.LEAVING
+        value = {"node": member.node, "name": name, "state": NODE_STATES[state]}
+        return Outcome(value, [member_record(one, one._replace(state=state)) for one in whole])
 
-    def _check_removal(self, cluster: ClusterState, leaving: Member) -> None:
-        """Raises Refusal if the cluster cannot do without the node."""
+    def _check_removal(self, cluster: ClusterState, leaving: list[Member]) -> None:
+        """Raises Refusal if the cluster cannot do without the nodes of a computer."""
         nodes, up = cluster.shard_map.nodes, self._connected
-        name = nodes[leaving.node].name
-        staying = [
+        name = nodes[leaving[0].node].name
+        others = [
             member.node for member in cluster.members.values()
-            if member.state == NodeState.ACTIVE and member.node != leaving.node
+            if member.state == NodeState.ACTIVE and member not in leaving
         ]
-        if not staying:
+        if not others:
             raise Refusal(f"{name} is the only node that keeps data: add another one first")
-        connected = [node for node in staying if node == self._node or node in up]
-        down = [nodes[node].name for node in staying if node not in connected]
+        staying = {computer_of(nodes[node].name) for node in others}
+        down = [nodes[node].name for node in others if node != self._node and node not in up]
+        connected = staying - {computer_of(one) for one in down}
         wanted = min(replicas_wanted(cluster), len(staying))
         if len(connected) <= wanted // 2:
             raise Refusal(f"{', '.join(down)} cannot be reached: without {name}, groups would have no quorum")
@@ -229,13 +235,13 @@ class ClusterAdministration:
         if stuck:
             raise Refusal(f"group {stuck[0]} has no quorum at present, so its replicas cannot change")
 
-    def _without_quorum(self, cluster: ClusterState, member: Member) -> list[int]:
-        """The groups that have no quorum at present, and a voter on the node."""
-        found, up = [], self._connected
+    def _without_quorum(self, cluster: ClusterState, members: list[Member]) -> list[int]:
+        """The groups that have no quorum at present, and a voter on one of the nodes."""
+        found, up, nodes = [], self._connected, {member.node for member in members}
         for group, placed in cluster.placements.items():
             voters = [one.node for one in placed if one.role == ReplicaRole.VOTER]
             reached = [node for node in voters if node == self._node or node in up]
-            if member.node in voters and len(reached) <= len(voters) // 2:
+            if not nodes.isdisjoint(voters) and len(reached) <= len(voters) // 2:
                 found.append(int(group))
         return found
 
@@ -246,11 +252,12 @@ class ClusterAdministration:
         _check_running(cluster)
         old, nodes = _member(cluster, arguments[0]), cluster.shard_map.nodes
         name = nodes[old.node].name
-        is_up = old.node == self._node or old.node in self._connected
+        whole = with_its_processes(cluster, old)
+        is_up = any(one.node == self._node or one.node in self._connected for one in whole)
         records: list[bytes] = []
         if arguments[1]:
             new = _member(cluster, arguments[1])
-            if new.node == old.node:
+            if new in whole:
                 raise Refusal(f"{name} cannot replace itself")
             if is_up and new.state == NodeState.ACTIVE and new.takes_over != old.node:
                 raise Refusal(
@@ -266,10 +273,10 @@ class ClusterAdministration:
         elif is_up:
             raise Refusal(f"{name} is running: name the node that replaces it, or stop it first")
         state = NodeState.LEAVING if is_up else NodeState.LOST
-        records.append(member_record(old, old._replace(state=state)))
+        records += [member_record(one, one._replace(state=state)) for one in whole]
         value = {
             "node": old.node, "name": name, "state": NODE_STATES[state],
-            "without_quorum": self._without_quorum(cluster, old),
+            "without_quorum": self._without_quorum(cluster, whole),
         }
         return Outcome(value, records)
 

@@ -1,4 +1,5 @@
-"""Evens out which node each group prefers as its leader: first the number of groups, then their load.
+"""Evens out which node each group prefers as its leader: first the number of groups on each computer, then on
+each node, then their load.
 
 If a zone is preferred, its nodes get all groups that they have a replica of, and only they are evened out.
 
@@ -38,7 +39,8 @@ def even_out_leaderships(
     if len(active) < 2:
         return []
     counts = [use.leaderships for use in active]
-    if max(counts) - min(counts) < 2 and not _differ(active):
+    shared = list(_by_computer(active, nodes).values())
+    if max(counts) - min(counts) < 2 and max(shared) - min(shared) < 2 and not _differ(active):
         return []
     led = _Leaderships(state, groups, nodes)
     changes: list[Change] = []
@@ -71,6 +73,23 @@ def _draw_into_zone(
         if heirs and len(changes) < changes_max:
             changes.append(led.hand_over(group, max(heirs, key=_by_leaderships).id, load))
     return changes
+
+
+def _by_computer(active: Sequence[NodeUse], nodes: Mapping[NodeId, NodeUse]) -> dict[str, int]:
+    """The leaderships of the computers of these nodes. A process that restarts keeps its share."""
+    found = {use.computer: 0 for use in active}
+    for use in nodes.values():
+        if use.computer in found:
+            found[use.computer] += use.leaderships
+    return found
+
+
+def _evens_out(source: NodeUse, target: NodeUse, computers: Mapping[str, int]) -> bool:
+    """Whether one leadership more at ``target`` evens out computers, or else nodes."""
+    apart = computers[source.computer] - computers[target.computer]
+    if source.computer != target.computer and apart != 1:
+        return apart > 1
+    return source.leaderships - target.leaderships >= 2
 
 
 def _differ(active: Sequence[NodeUse]) -> bool:
@@ -114,8 +133,11 @@ class _Leaderships:
     def find_path(self, active: Sequence[NodeUse]) -> list[tuple[GroupId, NodeId]]:
         """The shortest way to pass one leadership from a full to an empty node, for the fullest node that has
         one: each group with its next node."""
-        fewest = min(use.leaderships for use in active)
-        sources = [use for use in active if use.leaderships - fewest >= 2]
+        computers = _by_computer(active, self._nodes)
+        fewest, least = min(use.leaderships for use in active), min(computers.values())
+        sources = [
+            use for use in active if use.leaderships - fewest >= 2 or computers[use.computer] - least >= 2
+        ]
         sources.sort(key=_by_leaderships)
         allowed = {use.id for use in active}
         for source in sources:
@@ -127,7 +149,7 @@ class _Leaderships:
                     if heir in before or not groups or heir not in allowed:
                         continue
                     before[heir] = node
-                    if source.leaderships - use.leaderships >= 2:
+                    if _evens_out(source, use, computers):
                         return self._path(before, heir)
                     queue.append(heir)
         return []

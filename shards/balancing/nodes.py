@@ -7,6 +7,7 @@ from typing import Final
 
 from quorate.primitives.wire.ids import NodeId
 from quorate.shards.balancing.steps import Limits, Observations
+from quorate.shards.system.computers import computer_of
 from quorate.shards.system.state import ClusterState, NodeState, PlacedReplica, ReplicaRole
 
 ZONE: Final = "zone"
@@ -16,14 +17,17 @@ ZONE: Final = "zone"
 class NodeUse:
     """One node, with what the state and the present plan give it."""
 
-    __slots__ = ("id", "incoming", "is_up", "leaderships", "leaving", "load", "name", "replicas", "state",
-                 "takes_over", "zone")
+    __slots__ = ("computer", "id", "incoming", "is_up", "leaderships", "leaving", "load", "name",
+                 "neighbours", "replicas", "state", "takes_over", "zone")
 
     def __init__(
         self, node: NodeId, name: str, state: int, takes_over: NodeId, zone: str, is_up: bool
     ) -> None:
         self.id: Final = node
         self.name: Final = name
+        self.computer: Final = computer_of(name)
+        self.neighbours: list[NodeId] = []
+        """The other nodes of its computer."""
         self.state: Final = state
         self.takes_over: Final = takes_over
         self.zone: Final = zone
@@ -43,14 +47,31 @@ class NodeUse:
 def uses_of(state: ClusterState, seen: Observations) -> dict[NodeId, NodeUse]:
     """All nodes, without any replicas yet."""
     found: dict[NodeId, NodeUse] = {}
+    zones: dict[str, str] = {}
     for member in state.members.values():
-        info = state.shard_map.nodes[member.node]
-        zone = ""
-        for name, value in member.labels:
-            if name == ZONE:
-                zone = value
-        is_up = member.node not in seen.away_s
-        found[member.node] = NodeUse(member.node, info.name, member.state, member.takes_over, zone, is_up)
+        zones[state.shard_map.nodes[member.node].name] = dict(member.labels).get(ZONE, "")
+    computers: dict[str, list[NodeUse]] = {}
+    for member in state.members.values():
+        name, is_up = state.shard_map.nodes[member.node].name, member.node not in seen.away_s
+        zone = zones.get(computer_of(name), zones[name])
+        use = found[member.node] = NodeUse(member.node, name, member.state, member.takes_over, zone, is_up)
+        for other in computers.setdefault(use.computer, []):
+            other.neighbours.append(use.id)
+            use.neighbours.append(other.id)
+        computers[use.computer].append(use)
+    return found
+
+
+def barred(
+    placed: Sequence[PlacedReplica], uses: dict[NodeId, NodeUse], without: NodeId | None
+) -> list[NodeId]:
+    """The nodes that cannot get another replica of a group that loses the one on ``without``. A computer
+    never has two voters: one joint change replaces a replica by its neighbour."""
+    found: list[NodeId] = []
+    for one in placed:
+        found.append(one.node)
+        if one.node != without and one.role != ReplicaRole.LEAVING:
+            found += uses[one.node].neighbours
     return found
 
 
@@ -104,10 +125,9 @@ class Candidates:
     ) -> NodeUse | None:
         """The best node for another replica of a group that loses the one on ``without``: the node that takes
         over from that one, else one of the zone with the fewest replicas of the group, then the emptiest."""
-        taken: list[NodeId] = []
+        taken = barred(placed, uses, without)
         zones: dict[str, int] = {}
         for one in placed:
-            taken.append(one.node)
             if one.node != without and one.role != ReplicaRole.LEAVING:
                 zone = uses[one.node].zone
                 zones[zone] = zones.get(zone, 0) + 1

@@ -4,7 +4,7 @@ The plan depends only on the cluster's state and on observations, so any leader 
 It settles: every step makes the cluster better by an order of what counts, so no later step undoes it. The
 order: lost and leaving nodes replaced, as many replicas as wanted, zones, number of replicas on each node,
 leaderships, load. A group's replicas change one at a time, and only while the group keeps a quorum of
-connected nodes.
+connected nodes. No computer gets two voters of a group.
 """
 
 from __future__ import annotations
@@ -14,9 +14,10 @@ from typing import Final
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.balancing.leaderships import even_out_leaderships
-from quorate.shards.balancing.nodes import Candidates, NodeUse, uses_of
+from quorate.shards.balancing.nodes import Candidates, NodeUse, barred, uses_of
 from quorate.shards.balancing.slots import SlotPlanner
 from quorate.shards.balancing.steps import SPARE_AFTER_S, Limits, Observations, Step, voters_sum
+from quorate.shards.system.computers import computer_of, members_by_computer
 from quorate.shards.system.records import forget_record, member_record, place_record
 from quorate.shards.system.state import (
     REPLICAS_DEFAULT,
@@ -61,7 +62,8 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
         one.node for group, placed in state.placements.items() if group != SYSTEM_GROUP for one in placed
     }
     own = {one.node for one in state.placements[SYSTEM_GROUP] if one.role != ReplicaRole.LEAVING}
-    after_s = spare_after_s(state)
+    after_s, computers = spare_after_s(state), members_by_computer(state)
+    staying = {nodes[node].name for node, one in state.members.items() if one.state != NodeState.LEAVING}
     for member in state.members.values():
         name = nodes[member.node].name
         if member.state in (NodeState.ACTIVE, NodeState.SPARE) and member.node not in own:
@@ -69,11 +71,19 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
             reason = f"{name} had left group 0 when its removal was cancelled, so it is removed after all"
             steps.append(Step(member_record(member, member._replace(state=NodeState.LOST)), reason))
             continue
-        if member.state == NodeState.ACTIVE and spares and seen.away_s.get(member.node, 0) >= after_s:
-            reason = f"{name} has been away for {after_s:g} s, and a spare can take over"
-            steps.append(Step(member_record(member, member._replace(state=NodeState.LOST)), reason))
-            _activate(state, spares.pop(0), member, steps)
-        elif member.state == NodeState.LOST and member.node in with_groups and spares:
+        if member.state == NodeState.ACTIVE and computer_of(name) not in staying:
+            reason = f"{name} leaves with {computer_of(name)}"
+            steps.append(Step(member_record(member, member._replace(state=NodeState.LEAVING)), reason))
+            continue
+        # A spare takes over from a whole computer, which its first node stands for.
+        whole = computers[name] if spares and computer_of(name) == name else []
+        if whole and member.state == NodeState.ACTIVE:
+            if all(seen.away_s.get(one.node, 0) >= after_s for one in whole):
+                reason = f"{name} has been away for {after_s:g} s, and a spare can take over"
+                for one in reversed(whole):  # The first node last: a leader may log only some of the steps.
+                    steps.append(Step(member_record(one, one._replace(state=NodeState.LOST)), reason))
+                _activate(state, spares.pop(0), member, steps)
+        elif whole and member.state == NodeState.LOST and any(one.node in with_groups for one in whole):
             if member.node not in replaced:
                 _activate(state, spares.pop(0), member, steps)
         elif member.state in (NodeState.LEAVING, NodeState.LOST) and member.node not in used:
@@ -128,9 +138,11 @@ class _Planner:
         self._stuck: Final[list[tuple[GroupId, PlacedReplica]]] = []
         """Groups whose last change cannot end, with the new replica that does not come up."""
         self._wanted: Final = replicas_wanted(state)
-        states = [member.state for member in state.members.values()]
-        self._active: Final = states.count(NodeState.ACTIVE)
-        self._lost: Final = states.count(NodeState.LOST)
+        active = {use.computer for use in self._nodes.values() if use.state == NodeState.ACTIVE}
+        lost = {use.computer for use in self._nodes.values() if use.state == NodeState.LOST}
+        self._active: Final = len(active)
+        self._lost: Final = len(lost - active)
+        """Both count computers."""
         self._count()
         self._candidates: Final = Candidates(list(self._nodes.values()), limits)
         self._central: Final = self._find_central()
@@ -267,6 +279,11 @@ class _Planner:
                 voters.append(one)
             elif use.state == NodeState.ACTIVE and use.is_up:
                 learners.append(one)
+        voting = {
+            self._nodes[one.node].computer for one in placed
+            if one.role == ReplicaRole.VOTER and one not in gone[:1]
+        }
+        learners = [one for one in learners if self._nodes[one.node].computer not in voting]
         # A lost voter counts until another node votes instead of it.
         wanted = _system_voters(self._active + self._lost)
         zones: dict[str, int] = {}
@@ -347,10 +364,10 @@ class _Planner:
 
     def _target(self, placed: Placed, old: PlacedReplica | None) -> NodeUse | None:
         """The node for a new replica of a group."""
-        central = self._central
-        if central is not None and central.is_up and all(one.node != central.id for one in placed):
+        central, without = self._central, None if old is None else old.node
+        if central is not None and central.is_up and central.id not in barred(placed, self._nodes, without):
             return central
-        return self._candidates.best_for(placed, self._nodes, None if old is None else old.node)
+        return self._candidates.best_for(placed, self._nodes, without)
 
     def _surplus(self, good: list[PlacedReplica]) -> PlacedReplica:
         """The replica to remove: of the zone that has most, then on the fullest node, the leader last."""
@@ -462,7 +479,8 @@ class _Planner:
                 for one in placed:
                     if nodes[one.node].replicas > nodes[fullest.node].replicas:
                         fullest = one
-                self._replace(group, placed, fullest, central)
+                beside = [one for one in placed if one.node in central.neighbours]
+                self._replace(group, placed, beside[0] if beside else fullest, central)
             return
         best: tuple[int, int] = (0, 1)
         found: tuple[PlacedReplica, NodeUse] | None = None
@@ -470,6 +488,7 @@ class _Planner:
         for one, targets in zip(placed, better, strict=True):
             use = nodes[one.node]
             if use is not central:
+                taken = barred(placed, nodes, one.node)
                 for zone, gain in targets:
                     target = candidates.best(zone, taken)
                     if target is not None and (gain, use.replicas - target.replicas) > best:

@@ -16,6 +16,7 @@ from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.node_labels import Labels, whole_labels
 from quorate.shards.system.placement import LEVEL_UNKNOWN, Founding
 from quorate.shards.system.records import found_record, member_record, node_record
+from quorate.shards.system.state import NodeState
 
 REGISTER_RETRY_TICKS: Final = 10
 """Interval at which this node proposes its records for group 0 until they are applied."""
@@ -118,6 +119,8 @@ class Registration:
         labels = self._labelled(member.labels if self._labels is None else self._labels)
         if labels != member.labels and state.level >= LEVEL_OF_CHANGES:
             self._log(member_record(member, member._replace(labels=labels)))
+        elif self._settings.leaves and member.state == NodeState.ACTIVE:
+            self._log(member_record(member, member._replace(state=NodeState.LEAVING)))
 
     def _labelled(self, labels: Labels) -> Labels:
         return whole_labels(labels, self._settings.machines, self._settings.services)

@@ -9,12 +9,13 @@ from __future__ import annotations
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import ProtocolError
-from quorate.primitives.levels import LEVEL_OF_CHANGES
+from quorate.primitives.levels import LEVEL_OF_CHANGES, LEVEL_OF_COMPUTERS
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.peers.handshake import Hello, Refusal, RefusalCode, decode_items
+from quorate.shards.system.computers import computer_of
 from quorate.shards.system.state import ClusterState, NodeState
 
 LABELS_MAX: Final = 32
@@ -79,7 +80,21 @@ def objection_to_joining(state: ClusterState | None, theirs: Hello) -> Refusal |
             RefusalCode.STOP,
             f"the cluster cannot admit nodes at level {state.level}: run `quorate cluster upgrade` first",
         )
-    return objection_to_member(state, theirs)
+    return objection_to_member(state, theirs) or _objection_to_process(state, theirs)
+
+
+def _objection_to_process(state: ClusterState, theirs: Hello) -> Refusal | None:
+    """Why a new node after the first one of a computer has to wait, or None."""
+    first = computer_of(theirs.name)
+    if first == theirs.name or theirs.node:
+        return None
+    if state.level < LEVEL_OF_COMPUTERS:
+        remedy = "run `quorate cluster upgrade`"
+        return Refusal(RefusalCode.DISCONNECT, f"--processes needs level {LEVEL_OF_COMPUTERS}: {remedy}")
+    states = [state.members[node].state for node, info in state.shard_map.nodes.items() if info.name == first]
+    if states != [NodeState.ACTIVE]:
+        return Refusal(RefusalCode.DISCONNECT, f"{first} is not an active node")
+    return None
 
 
 def admission(state: ClusterState, node: NodeId, replica: ReplicaId) -> Admission:

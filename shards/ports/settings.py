@@ -27,6 +27,8 @@ class EngineSettings:
     shares_store: bool = False
     """Whether another process may take the store over at any time. Then only a sync that began after a read
     had arrived proves that this node still leads."""
+    leaves: bool = False
+    """Whether the node asks the cluster to remove it."""
     tick_ms: int = 50
     """The unit of the groups' timeouts."""
     raft: Config = field(default_factory=_raft)

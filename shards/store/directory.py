@@ -11,6 +11,7 @@
 ``damaged``     why this store must never vote again
 ``times``       how far log time has come, see ``shards/store/log_times.py``
 ``rocks/``      the database
+``+2/``, …      with ``serve --processes``: the directories of the computer's further nodes
 ==============  ============================================================================
 """
 

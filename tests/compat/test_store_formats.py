@@ -15,6 +15,7 @@ from tests.compat import (
     state_of_level_7,
     state_of_level_8,
     state_of_level_9,
+    state_of_level_10,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -101,3 +102,9 @@ async def test_a_store_of_level_9_opens_with_a_compaction_that_waits_and_an_alar
     with trio.fail_after(GUARD_S):
         async with quorate.embedded(tmp_path / "data") as client:
             await state_of_level_9.check(client)
+
+
+def test_a_computer_of_level_10_opens_with_the_groups_of_both_processes(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_10.tar.xz", tmp_path)
+    with state_of_level_10.serving(tmp_path / "data") as (_, client):
+        state_of_level_10.check(client)

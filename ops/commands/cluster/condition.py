@@ -16,6 +16,7 @@ from quorate.shards.monitoring.dashboard.health import longest_part
 from quorate.shards.monitoring.dashboard.overview import Overview
 from quorate.shards.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.monitoring.observer import Observer, clients_of
+from quorate.shards.system.computers import computer_of
 
 SLOW_MAX: Final = 10
 """The latest slow calls."""
@@ -149,6 +150,10 @@ def title(status: Mapping[str, Any]) -> str:
     nodes, groups = status["nodes"], status["led"]["groups"]
     up, led = sum(node["connected"] for node in nodes), groups - len(status["led"]["leaderless"])
     members = f"{up} of {len(nodes)} nodes up"
+    computers = {computer_of(node["name"]) for node in nodes}
+    if len(computers) < len(nodes):
+        whole = computers - {computer_of(node["name"]) for node in nodes if not node["connected"]}
+        members = f"{len(whole)} of {len(computers)} computers and {members}"
     if "database" in status:
         name, count = status["database"]["name"], status["database"]["standbys"]
         members = f"{printable(name)} is active, {count or 'no'} standby{'s' if count > 1 else ''} ready"

@@ -26,6 +26,7 @@ from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.tls.certificates import Tls
 from quorate.shards.admin.processes import REFUSALS
+from quorate.shards.system.computers import computer_of
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 
@@ -150,6 +151,7 @@ def _joining(common: Common, nodes: Sequence[Row], name: str, client: str, peer:
     """The command that starts a new node of the cluster."""
     credentials, host = common.credentials(), split_address(client)[0]
     tls = [] if credentials is None else _certificate(credentials.files, name, host)
+    nodes = [node for node in nodes if computer_of(node["name"]) == node["name"]]
     members = [node["peer"] for node in nodes if node["connected"] and node["name"] != name]
     reached = [Address(*split_address(one)) for one in members]
     if len(nodes) == 1 and reached and not reached[0].port:
@@ -200,7 +202,7 @@ async def remove(
         name = found["name"]
         change.unfinished = f"{name} is still being removed; `quorate member remove {name} --cancel` keeps it"
         _warn(cluster, found["node"])
-        await _until_gone(client, found["node"])
+        await _until_gone(client, _with_processes(cluster, found))
     return await write_result(common.write, Answer({**answer, "state": "removed"}))
 
 
@@ -237,13 +239,19 @@ async def replace(
                 f"so keep the old directory of {name}, and start {name} with it if you can, or another node "
                 "that is down; if their disks are lost for good, see `quorate recover --help`"
             )
+        if successor is None and (computer := computer_of(found["name"])) != found["name"]:
+            directory = found["name"].removeprefix(computer)
+            notice(f"delete {directory} in the data directory of {computer}; that process then joins anew")
+            return await write_result(common.write, Answer(answer))
         if successor is None:
             command = _joining(common, cluster["nodes"], found["name"], found["client"], found["peer"])
+            count = len(_with_processes(cluster, found))
+            command += f" --processes {count}" if count > 1 else ""
             notice(f"{found['name']} can be started again, with an empty directory")
             return await write_result(common.write, Answer({**answer, "command": command}, command))
         _warn(cluster, found["node"], to)
         if not background:
-            await _until_gone(client, found["node"])
+            await _until_gone(client, _with_processes(cluster, found))
             answer = {**answer, "state": "removed"}
     return await write_result(common.write, Answer(answer))
 
@@ -279,7 +287,9 @@ async def _raft_cluster(client: Any, operation: str) -> Mapping[str, Any]:
 
 def _warn(cluster: Mapping[str, Any], leaving: int, arriving: int = 0) -> None:
     """Warns on standard error if the cluster survives fewer failures without a node."""
-    nodes: Sequence[Row] = cluster["nodes"]
+    nodes = [node for node in cluster["nodes"] if computer_of(node["name"]) == node["name"]]
+    if all(node["node"] != leaving for node in nodes):
+        return  # Its computer stays.
     keeping = {node["node"] for node in nodes if node["state"] == "active"} | {leaving}
     staying = [node["name"] for node in nodes if node["node"] in (keeping | {arriving}) - {leaving}]
     before, after = ((min(cluster["replicas"], count) - 1) // 2 for count in (len(keeping), len(staying)))
@@ -303,11 +313,17 @@ def _find(cluster: Mapping[str, Any], text: str) -> Row:
     raise Failure(f"there is no node {text}; the nodes are {names}", NOT_FOUND)
 
 
-async def _until_gone(client: Any, node: int) -> None:
+def _with_processes(cluster: Mapping[str, Any], first: Row) -> set[int]:
+    """The number of a node, and those of the other processes of its ``serve``."""
+    others = {one["node"] for one in cluster["nodes"] if computer_of(one["name"]) == first["name"]}
+    return others | {first["node"]}
+
+
+async def _until_gone(client: Any, nodes: set[int]) -> None:
     def left(cluster: Mapping[str, Any]) -> int:
-        return sum(one["replicas"] for one in cluster["nodes"] if one["node"] == node)
+        return sum(one["replicas"] for one in cluster["nodes"] if one["node"] in nodes)
 
     def is_gone(cluster: Mapping[str, Any]) -> bool:
-        return all(one["node"] != node for one in cluster["nodes"])
+        return all(one["node"] not in nodes for one in cluster["nodes"])
 
     await wait_until(client, "replicas moved", left, is_gone)

@@ -17,6 +17,7 @@ from quorate.ops.cli.exits import DONE, FAILED, Failure, notice
 from quorate.ops.cli.output import Column, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
+from quorate.ops.nodes.computer import directory_of, further_numbers, is_member
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.primitives.errors import MachineMissing
 from quorate.router.lineage import successor_id
@@ -26,6 +27,7 @@ from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.process.config import StartError, load_machines
 from quorate.shards.store.directory import DirectoryRefused, StoreDirectory, node_of
 from quorate.shards.store.rocks import RocksStore
+from quorate.shards.system.computers import computer_of
 
 _PAUSE_S: Final = 0.01
 _ROOM_BYTES: Final = 32 << 20
@@ -58,7 +60,8 @@ def recover(
     Parameters
     ----------
     directory
-        The node's data directory. It becomes that of the whole cluster.
+        The node's data directory. It becomes that of the whole cluster, and takes over what the other
+        processes of its computer have.
     also
         The data directory of another survivor, or a copy of it. The node takes over what it lacks itself. May
         be repeated. Name all that there are: a node has no replica of some groups, and lags in others.
@@ -89,8 +92,14 @@ def _recover_directory(directory: Path, also: Sequence[Path], *, yes: bool) -> i
     try:
         with ExitStack() as opened:
             own, store = opened.enter_context(_opened(directory))
-            others = {str(other): opened.enter_context(_opened(other)) for other in also}
+            if computer_of(own.name) != own.name:
+                raise Failure(f"{own.name} is a further process: name the --data of {computer_of(own.name)}")
+            further = _further(directory)
+            paths = {path.resolve(): path for path in (*further, *also, *_further(*also))}
+            others = {str(other): opened.enter_context(_opened(other)) for other in paths.values()}
             incarnation = _recover(own, store, others, yes=yes)
+            for path in further if incarnation is not None else ():
+                others[str(paths[path.resolve()])][0].mark_removed(f"{own.name} was made the whole cluster")
     except (DirectoryRefused, StoreDamaged, StoreFailed) as error:
         raise Failure(str(error)) from None
     if incarnation is None:
@@ -101,6 +110,12 @@ def _recover_directory(directory: Path, also: Sequence[Path], *, yes: bool) -> i
         "add nodes with `quorate serve --join`"
     )
     return DONE
+
+
+def _further(*directories: Path) -> list[Path]:
+    """The directories that ``serve --processes`` has made in these."""
+    found = [directory_of(data, number) for data in directories for number in further_numbers(data)]
+    return [path for path in found if is_member(path)]
 
 
 def _recover_database(url: str, schema: str, *, yes: bool) -> int:

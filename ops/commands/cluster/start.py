@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
+from msgspec.structs import replace
+
 from quorate.ops.cli import logs
 from quorate.ops.cli.arguments import Directory, Flag, HostPort, Whole
 from quorate.ops.cli.exits import Failure, UsageError
@@ -58,7 +60,7 @@ async def serve(
     backup: Annotated[str | None, Parameter(metavar="PLAN")] = None,
     audit: Annotated[str | None, Parameter(metavar="FILE")] = None,
     clients_per_address: Whole | None = None, clients_per_user: Whole | None = None,
-    cache_mib: Whole | None = None,
+    cache_mib: Whole | None = None, processes: Annotated[str | None, Parameter(metavar="N|auto")] = None,
     config: Path | None = None, slow_ms: Whole | None = None, tracing: Flag | None = None,
     log_level: logs.Level | None = None,
     until_eof: Flag = False,
@@ -156,6 +158,9 @@ async def serve(
         The same for the connections with a certificate of one user.
     cache_mib
         Memory for the node's caches in MiB, for all groups together. Default: 96.
+    processes
+        Run so many nodes, to use more cores. Each listens one port higher than the one before, and the
+        cluster treats them as one computer. auto: three for four cores. Default: 1.
     config
         TOML file with the names of these options as keys; options on the command line win.
     slow_ms
@@ -182,17 +187,26 @@ async def serve(
         audit=audit, clients_per_address=clients_per_address, clients_per_user=clients_per_user,
         allow_token_only=allow_token_only, cache_mib=cache_mib,
         database=database, database_schema=database_schema, database_failover=database_failover,
-        takeover=takeover,
+        takeover=takeover, processes=processes,
     )
+    from quorate.ops.nodes import computer
+
     try:
         file = None if config is None else read_file(config, with_data=data is None)
-        chosen = settings(with_environment(merge(flags, file)))
+        options = with_environment(merge(flags, file))
+        count, options = computer.count_of(options.processes), replace(options, processes=None)
+        chosen = settings(options)
+        most = max([count, *([] if chosen.database else computer.further_numbers(chosen.data))])
+        if most > 1:
+            computer.check(chosen, most)
     except Failure as error:
         # A service manager must not try the same file again.
         if config is None or "NOTIFY_SOCKET" in os.environ:
             raise UsageError(str(error)) from None
         raise
     logs.configure(chosen.log_level)
+    if most > 1:
+        return await computer.run(options, chosen, count, until_eof=until_eof)
     from quorate.ops.nodes.serve import run  # loads the store, which no other command needs
 
     return await run(chosen, until_eof=until_eof)

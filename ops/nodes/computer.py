@@ -1,0 +1,243 @@
+"""``quorate serve --processes``: runs several nodes on this computer, and restarts those that die.
+
+The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
+*k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
+runs, until it has handed its replicas over; then its directory is deleted.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import shutil
+import signal
+import sys
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import structlog
+import trio
+
+from quorate.ops.cli import logs
+from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
+from quorate.ops.cli.signals import end_of_input, received
+from quorate.ops.nodes.config import Address, Options, Settings, settings
+from quorate.ops.nodes.fitness import processors
+from quorate.ops.nodes.notify import ServiceManager
+from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, supervise
+from quorate.router.lines import write_line
+from quorate.router.links.dialing import plain_reason
+from quorate.router.links.network import SYSTEM
+from quorate.shards.process.logs import log
+from quorate.shards.system.computers import process_name
+
+PROCESSES_MAX: Final = 32
+STOP_S: Final = 60.0
+"""For a node to hand its leaderships over, and to close its store."""
+_LOOK_S: Final = 0.2
+
+
+def count_of(given: int | str | None) -> int:
+    """The number of processes. ``auto`` leaves a quarter of the cores to syncs and compactions. Raises
+    Failure."""
+    text = "1" if given is None else str(given).strip().lower()
+    if text == "auto":
+        return min(max(1, int(processors() * 3 / 4)), PROCESSES_MAX)
+    if not (text.isascii() and text.isdigit() and 1 <= int(text) <= PROCESSES_MAX):
+        raise Failure(f"--processes {given}: expected a number from 1 to {PROCESSES_MAX}, or auto")
+    return int(text)
+
+
+def directory_of(data: Path, number: int) -> Path:
+    """The directory of a computer's node, counted from 1."""
+    return data if number == 1 else data / f"+{number}"
+
+
+def further_numbers(data: Path) -> list[int]:
+    """Those of the nodes after the first that have a directory."""
+    return [number for number in range(2, PROCESSES_MAX + 1) if os.path.isdir(directory_of(data, number))]
+
+
+def is_member(directory: Path) -> bool:
+    """Whether the cluster has admitted the further node with this directory, and not removed it."""
+    return (directory / "admission").exists() and not (directory / "removed").exists()
+
+
+def settings_of(first: Settings, number: int, count: int) -> Settings:
+    """The settings of a computer's node, counted from 1."""
+    if number == 1:
+        return first
+
+    def moved(address: Address) -> Address:
+        return address._replace(port=address.port + number - 1)
+
+    name = process_name(first.name, number)
+    members = first.cluster[first.name], *first.cluster.values(), *first.join
+    return replace(
+        first, name=name, data=directory_of(first.data, number), listen=moved(first.listen),
+        advertise=moved(first.advertise), peer=first.peer and moved(first.peer),
+        admin=first.admin and moved(first.admin), health=first.health and moved(first.health),
+        grpc=first.grpc and moved(first.grpc), etcd=tuple((moved(one), space) for one, space in first.etcd),
+        cluster={name: moved(first.cluster[first.name])}, join=tuple(dict.fromkeys(members)), spare=False,
+        leaves=number > count,
+    )
+
+
+def _addresses(one: Settings) -> Iterator[tuple[str, Address]]:
+    for flag in ("listen", "peer", "admin", "health", "grpc"):
+        if (address := getattr(one, flag)) is not None:
+            yield flag, address
+    yield from (("etcd", address) for address, _ in one.etcd)
+
+
+def check(first: Settings, count: int) -> None:
+    """Raises Failure unless so many nodes can follow from the first one's settings."""
+    if first.database is not None:
+        raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
+    if first.peer is None:
+        raise Failure(f"--peer is missing: the {count} processes of {first.name} must reach one another")
+    ranges = sorted(_addresses(first), key=lambda one: one[1].port)
+    for at, (flag, address) in enumerate(ranges):
+        last = address.port + count - 1
+        needs = f"{count} processes need the ports {address.port} to {last} for --{flag}"
+        if last > 65535:
+            raise Failure(f"{needs}: choose a lower port")
+        for other, following in ranges[at + 1 :]:
+            is_same_host = address.host == following.host or address.is_wildcard or following.is_wildcard
+            if is_same_host and following.port <= last:
+                raise Failure(f"{needs}, but --{other} has {following.port}: choose ports further apart")
+
+
+async def run(options: Options, first: Settings, count: int, *, until_eof: bool) -> int:
+    """Runs the nodes until a signal, or until the cluster has removed them. ``options``: those that ``first``
+    is made of. Returns the exit code. Raises Failure."""
+    numbers = sorted({*range(1, count + 1), *further_numbers(first.data)})
+    for number in numbers:
+        for flag, address in _addresses(settings_of(first, number, count)):
+            try:
+                for listener in await SYSTEM.listen(*address):
+                    await listener.aclose()
+            except OSError as error:
+                raise Failure(
+                    f"process {number} cannot listen at {address}: {plain_reason(error)}; choose another "
+                    f"port with --{flag}"
+                ) from None
+    computer = _Computer(options, first, count, numbers)
+    async with trio.open_nursery() as nursery:
+        computer.scope = nursery.cancel_scope
+        nursery.start_soon(computer.until_signal)
+        if until_eof:
+            nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
+        nursery.start_soon(computer.run)
+    await computer.manager.tell("READY=1" if computer.code == DONE else "STOPPING=1", status="stopped")
+    return computer.code
+
+
+class _Computer:
+    """The processes of this computer."""
+
+    def __init__(self, options: Options, first: Settings, count: int, numbers: list[int]) -> None:
+        self._first: Final = first
+        self._count: Final = count
+        self._numbers: Final = numbers
+        self._order: Final = msgspec.json.encode(options).decode()
+        self.manager: Final = ServiceManager()
+        os.environ.pop("NOTIFY_SOCKET", None)  # Only this process speaks for the service.
+        self._send, self._events = trio.open_memory_channel[Event](math.inf)
+        self._is_member: Final = trio.Event()
+        """Set once the first node serves. It has made ``DIR`` then, and the cluster has not replaced it."""
+        self._ready: Final = trio.Event()
+        self._awaited: Final = {
+            process_name(first.name, number) for number in numbers
+            if number == 1 or is_member(directory_of(first.data, number))
+        }
+        """The nodes that do not serve. New ones join in the background, and count from then on."""
+        self.scope = trio.CancelScope()
+        self.code = DONE
+
+    async def until_signal(self) -> None:
+        with received(signal.SIGINT, signal.SIGTERM, signal.SIGHUP) as signals:
+            self.code = INTERRUPTED if await anext(signals) == signal.SIGINT else DONE
+            await self.manager.tell("STOPPING=1", status="handing leaderships over to other computers")
+            self.scope.cancel()
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._follow)
+            nursery.start_soon(self.manager.report, self._ready, self._waits_for, self._serving)
+            for number in self._numbers[1:]:
+                nursery.start_soon(self._run_further, number)
+            await self._supervise(1)
+            # The cluster has removed the computer. The other nodes may not have handed over everything yet.
+            others = [directory_of(self._first.data, number) for number in self._numbers[1:]]
+            while any(map(is_member, others)):  # noqa: ASYNC110 - other processes change them
+                await trio.sleep(_LOOK_S)
+            self.scope.cancel()
+
+    async def _run_further(self, number: int) -> None:
+        directory = directory_of(self._first.data, number)
+        while True:
+            if not is_member(directory):
+                await self._is_member.wait()
+                if (self._first.data / "removed").exists():
+                    return
+                if (directory / "removed").exists() or number > self._count:
+                    await trio.to_thread.run_sync(partial(shutil.rmtree, directory, ignore_errors=True))
+                if number > self._count:
+                    return
+            await self._supervise(number)
+
+    async def _supervise(self, number: int) -> None:
+        """Runs a node until the cluster has removed it."""
+        command = sys.executable, "-P", "-m", __name__, f"{number}", f"{self._count}", self._order
+        removed = directory_of(self._first.data, number) / "removed"
+        service = Service(process_name(self._first.name, number), command, removed, STOP_S)
+        await supervise(service, self._send, restart=True)
+
+    async def _follow(self) -> None:
+        async for event in self._events:
+            is_first = event.name == self._first.name
+            if isinstance(event, Ended) and event.pause_s is not None:
+                if is_first and event.code > 0 and not self._is_member.is_set():
+                    self.code = event.code  # It cannot start, and has said why.
+                    self.scope.cancel()
+                    return
+                log.warning("a process has ended, and starts again", node=event.name, code=event.code)
+                if event.was_ready:
+                    self._awaited.add(event.name)
+            elif isinstance(event, Ready | Ended):
+                self._awaited.discard(event.name)
+                if is_first and isinstance(event, Ready):
+                    self._is_member.set()
+            else:
+                log.info("a process has started", node=event.name, pid=event.pid)
+            if self._is_member.is_set() and not self._awaited and not self._ready.is_set():
+                write_line(sys.stdout, f"ready: {self._first.advertise}")
+                self._ready.set()
+
+    def _waits_for(self) -> str:
+        return ", ".join(sorted(self._awaited))
+
+    def _serving(self) -> str:
+        return f"serving clients at {self._first.advertise} and the following ports"
+
+
+def _main(number: int, count: int, order: str) -> int:
+    """Runs one of the nodes."""
+    from quorate.ops.nodes import serve  # loads the store, which the supervisor does not need
+
+    try:
+        chosen = settings_of(settings(msgspec.json.decode(order, type=Options)), number, count)
+        logs.configure(chosen.log_level)
+        structlog.contextvars.bind_contextvars(process=chosen.name)  # All write to one log.
+        return trio.run(partial(serve.run, chosen, until_eof=True))
+    except BaseException as error:  # Nothing above would report it to the user.
+        return report(error)
+
+
+if __name__ == "__main__":
+    sys.exit(_main(int(sys.argv[1]), int(sys.argv[2]), sys.argv[3]))
