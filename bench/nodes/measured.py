@@ -12,7 +12,7 @@ from typing import Final, Literal, TypeVar
 import trio
 
 from quorate.bench.nodes.cluster import NAMES, Cluster
-from quorate.bench.nodes.memory import MemoryLimit
+from quorate.bench.nodes.limits import MemoryLimit
 from quorate.bench.runs import loader
 from quorate.bench.runs.quorate_subject import QUORATE, count_syncs
 from quorate.bench.runs.results import Load, Shape

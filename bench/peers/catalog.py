@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from quorate.bench.peers import installing
-from quorate.bench.peers.etcd_server import etcd_go_version, etcd_version, start_etcd
+from quorate.bench.peers.etcd_server import etcd_go_version, etcd_version, find_etcd, start_etcd
 from quorate.bench.peers.installing import HOW_CLIENTS, NATIVE, Missing, versions
 from quorate.bench.peers.nats_server import nats_version, start_nats
 from quorate.bench.peers.pipeline_server import start_pipeline
@@ -133,7 +133,11 @@ PIPELINE_NOTE: Final = (
     " or safety"
 )
 
-_ETCD: Final = installing.program("etcd", "etcd-server")
+
+def _lacks_etcd() -> str | None:
+    return None if find_etcd() else installing.program("etcd", "etcd-server")()
+
+
 GO_PROGRAM: Final = installing.file(
     ETCD_PROGRAM, "the load generator in Go is not built", f"install Go 1.21 or newer and {HOW_CLIENTS}"
 )
@@ -159,13 +163,13 @@ SUBJECTS: Final[tuple[Subject, ...]] = (
     Peer(
         name="etcd", title="etcd (Python, aetcd)", server="etcd", workloads=ETCD_WORKLOADS, note=ETCD_NOTE,
         starter=start_etcd, command=python("etcd_load"), versions=versions(etcd_version, "aetcd", "grpcio"),
-        lacks=installing.first(_ETCD, installing.module("aetcd", "aetcd")),
+        lacks=installing.first(_lacks_etcd, installing.module("aetcd", "aetcd")),
     ),
     Peer(
         name="etcd-native", title="etcd (Go)", server="etcd", workloads=ETCD_NATIVE_WORKLOADS,
         note=f"{ETCD_NOTE}, 64 on a connection",
         starter=start_etcd, command=etcd_command, versions=etcd_go_version,
-        lacks=installing.first(_ETCD, GO_PROGRAM),
+        lacks=installing.first(_lacks_etcd, GO_PROGRAM),
     ),
     Peer(
         name="zookeeper", title="ZooKeeper (Python, kazoo)", server="zookeeper",

@@ -9,7 +9,7 @@ import trio
 
 from quorate.bench.peers.catalog import ETCD_NATIVE_WORKLOADS, GO_PROGRAM, etcd_command
 from quorate.bench.peers.etcd_server import go_client_version
-from quorate.bench.runs.quorate_subject import ANSWER_SECONDS, DevCluster, product
+from quorate.bench.runs.quorate_subject import ANSWER_SECONDS, DevCluster, product_with
 from quorate.bench.runs.recording import LoaderArguments
 from quorate.bench.runs.results import Shape
 from quorate.bench.runs.subjects import Cluster
@@ -61,7 +61,7 @@ class QuorateEtcd:
 
     def version(self) -> str:
         """The versions of server and client."""
-        return f"{product()}, {go_client_version()}"
+        return f"{product_with()}, {go_client_version()}"
 
     def start(self, directory: Path, nodes: int, groups: int) -> EtcdCluster:
         """Starts a cluster, and waits until it serves. Raises RuntimeError."""

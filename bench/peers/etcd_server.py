@@ -1,4 +1,4 @@
-"""Starts etcd servers, with the defaults of Debian's package. They sync every write."""
+"""Starts etcd servers, which sync every write: etcd 3.6 if it is built, or else Debian's."""
 
 from __future__ import annotations
 
@@ -28,6 +28,12 @@ SYNCS: Final = re.compile(
 )
 QUOTA_BYTES: Final = 8 << 30
 """The default of 2 GB would end long loads with large values."""
+
+
+def find_etcd() -> str | None:
+    """The newest server that there is."""
+    built = NATIVE / "etcd-member"
+    return str(built) if built.exists() else find_program("etcd")
 
 
 def start_etcd(directory: Path, nodes: int, program: Path | None = None) -> Servers:
@@ -62,7 +68,7 @@ def command(names: list[str], clients: list[int], peers: list[int], number: int,
     cluster = ",".join(f"{name}=http://127.0.0.1:{port}" for name, port in zip(names, peers, strict=True))
     client, peer = f"http://127.0.0.1:{clients[number]}", f"http://127.0.0.1:{peers[number]}"
     return [
-        find_program("etcd") or "etcd", "--name", names[number], "--data-dir", str(data),
+        find_etcd() or "etcd", "--name", names[number], "--data-dir", str(data),
         "--listen-client-urls", client, "--advertise-client-urls", client,
         "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
         "--initial-cluster", cluster, "--initial-cluster-state", "new",
@@ -88,8 +94,8 @@ def etcd_syncs(address: str) -> int:
 
 
 def etcd_version() -> str:
-    """``etcd 3.4.23``, or ``etcd`` if it is not installed."""
-    found = re.search(r"etcd Version: (\S+)", said([find_program("etcd") or "etcd", "--version"]))
+    """``etcd 3.6.4``, or ``etcd`` if it is not installed."""
+    found = re.search(r"etcd Version: (\S+)", said([find_etcd() or "etcd", "--version"]))
     return f"etcd {found[1]}" if found else "etcd"
 
 

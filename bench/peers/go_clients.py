@@ -10,7 +10,7 @@ from typing import Final
 
 from quorate.bench.peers import catalog, installing
 from quorate.bench.peers.etcd_server import go_client_version, start_etcd
-from quorate.bench.runs.quorate_subject import DevCluster, product
+from quorate.bench.runs.quorate_subject import DevCluster, product_with
 from quorate.bench.runs.recording import LoaderArguments
 from quorate.bench.runs.results import Shape
 from quorate.bench.runs.subjects import Cluster, Subject
@@ -41,7 +41,7 @@ class QuorateGo:
 
     def version(self) -> str:
         """The version of server and client."""
-        return product()
+        return product_with()
 
     def start(self, directory: Path, nodes: int, groups: int) -> DevCluster:
         """Starts a cluster, and waits until it serves. Raises RuntimeError."""

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 import msgspec
 
 from quorate.bench.runs.medians import Medians, group
 from quorate.bench.runs.results import Failed, Measurement, Run, Shape, SubjectInfo
 from quorate.bench.runs.shapes import order
+
+BASE: Final = "quorate"
+"""The system that others are compared with, unless the user names another."""
 
 
 @dataclass(frozen=True, slots=True)

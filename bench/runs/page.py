@@ -15,7 +15,6 @@ from quorate.bench.runs.plots import Panel
 from quorate.bench.runs.results import Run, SubjectInfo
 from quorate.bench.runs.shapes import describe_loads, shared
 from quorate.bench.runs.summary import describe_failure, format_figure, format_ratio
-from quorate.bench.runs.targets import BASE, Reached, reached
 from quorate.bench.runs.workloads import WORKLOADS
 
 DASH: Final = "–"
@@ -24,7 +23,7 @@ DASH: Final = "–"
 def page(merged: Merged, progress: Callable[[str], None] = lambda workload: None) -> str:
     """The page. ``progress`` is called after each workload. Raises ValueError for latencies that cannot be
     decoded."""
-    parts = [_head(merged), _systems(merged), _targets(list(reached(merged))), _ratios(merged)]
+    parts = [_head(merged), _systems(merged), _ratios(merged)]
     for workload in merged.workloads:
         parts.append(_workload(merged, workload, panels(merged, workload)))
         progress(workload)
@@ -78,27 +77,6 @@ def _systems(merged: Merged) -> str:
 def _system(merged: Merged, subject: SubjectInfo) -> str:
     """The name of a system beside its colour."""
     return swatch(merged.subjects.index(subject)) + escape(subject.name)
-
-
-def _targets(found: Sequence[Reached]) -> str:
-    if not found:
-        return ""
-    rows = [
-        (
-            word_cell(one.target.workload, "th"), f"{one.target.callers:,}", f"{one.target.groups}",
-            f"{one.target.nodes}", word_cell(one.target.figure), text_cell(one.target.limit),
-            word_cell(one.peer or ""), format_ratio(one.value) if one.peer else format_figure(one.value),
-            f'<td class="{"good" if one.is_met else "open"}">{"met" if one.is_met else "missed"}</td>',
-        )
-        for one in found
-    ]
-    words = [word_cell(one, "th") for one in ("figure", "target", "best peer")]
-    met = sum(one.is_met for one in found)
-    return (
-        f"<h2>Targets</h2><p>{met} of {len(found)} are met. A ratio says how many times better {BASE} is, "
-        "or the system that the target names, than the best of those peers that were measured.</p>"
-        + table(["workload", "callers", "groups", "nodes", *words, "measured", ""], rows)
-    )
 
 
 def _ratios(merged: Merged) -> str:

@@ -51,7 +51,7 @@ class DevCluster:
 
     def __init__(
         self, directory: Path, nodes: int, groups: int, *, tls: bool = False, reads_metrics: bool = False,
-        etcd: bool = False, grpc: bool = False,
+        etcd: bool = False, grpc: bool = False, leaders: str = "spread",
     ) -> None:
         """``etcd``: the nodes also serve clients of etcd, at :attr:`etcd_addresses`."""
         etcd_ports = range(_ETCD_PORTS, _ETCD_PORTS + nodes) if etcd else ()
@@ -64,7 +64,8 @@ class DevCluster:
         with self._errors.open("wb") as errors:
             self._process: Final = subprocess.Popen(
                 [sys.executable, "-P", "-m", "quorate", "dev", "--nodes", f"{nodes}", "--port", f"{port}",
-                 "--groups", f"{groups}", "--data", directory / "data", *(["--tls"] if tls else []),
+                 "--groups", f"{groups}", "--data", directory / "data", "--leaders", leaders,
+                 *(["--tls"] if tls else []),
                  *(["--grpc", f"{port + _GRPC_PORTS}"] if grpc else []),
                  *(["--etcd", f"{port + _ETCD_PORTS}"] if etcd else [])],
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, text=True,
@@ -161,6 +162,11 @@ def product() -> str:
     return version("quorate") + (", core compiled" if compiled else ", interpreted")
 
 
+def product_with(leaders: str = "spread") -> str:
+    """The same for a :class:`DevCluster`."""
+    return f"{product()}, leaders {leaders}"
+
+
 class _MetricsReader(threading.Thread):
     """Reads the metrics of a node again and again, like Prometheus, but more often."""
 
@@ -220,6 +226,7 @@ class QuorateSubject(_Quorate):
     def __init__(
         self, name: str, title: str, nodes: int | None = None, *, tls: bool = False,
         reads_metrics: bool = False, note: str = "", workloads: Iterable[str] = loader.WORKLOADS,
+        leaders: str = "spread",
     ) -> None:
         """``nodes``: a fixed number of nodes. ``tls``: all connections are encrypted. ``reads_metrics``: the
         metrics of the first node are read all the time."""
@@ -227,12 +234,18 @@ class QuorateSubject(_Quorate):
         self._nodes: Final = nodes
         self._tls: Final = tls
         self._reads_metrics: Final = reads_metrics
+        self._leaders: Final = leaders
+
+    def version(self) -> str:
+        """The version of server and client, and where the leaders are."""
+        return product() if self._nodes == 1 else product_with(self._leaders)
 
     def start(self, directory: Path, nodes: int, groups: int) -> DevCluster:
         """Starts a cluster, and waits until it serves. Raises RuntimeError."""
         directory.mkdir(parents=True, exist_ok=True)
         cluster = DevCluster(
-            directory, self._nodes or nodes, groups, tls=self._tls, reads_metrics=self._reads_metrics
+            directory, self._nodes or nodes, groups, tls=self._tls, reads_metrics=self._reads_metrics,
+            leaders=self._leaders,
         )
         try:
             cluster.wait()
@@ -289,6 +302,9 @@ class EmbeddedSubject(_Quorate):
 
 
 QUORATE: Final = QuorateSubject("quorate", "Quorate")
+QUORATE_TOGETHER: Final = QuorateSubject(
+    "quorate-together", "Quorate, one node leads", leaders="together", note="as `quorate dev` runs by default"
+)
 QUORATE_TLS: Final = QuorateSubject(
     "quorate-tls", "Quorate, TLS", tls=True,
     note="TLS 1.3 with certificates on both ends, between the nodes and to the load",

@@ -15,17 +15,18 @@ from quorate.bench.runs.quorate_subject import (
     QUORATE_METRICS,
     QUORATE_ONE,
     QUORATE_TLS,
+    QUORATE_TOGETHER,
     QUORATE_UVLOOP,
 )
 from quorate.bench.runs.subjects import Subject
 
 _OWN: Final[tuple[Subject, ...]] = (
     QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
-    QUORATE_EMBEDDED,
+    QUORATE_EMBEDDED, QUORATE_TOGETHER,
 )
 SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS, *ON_POSTGRES)}
 _SPECIAL: Final = tuple(
     subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)
-) + tuple(subject.name for subject in (*GO_CLIENTS, *ON_POSTGRES))
+) + tuple(subject.name for subject in (QUORATE_TOGETHER, *GO_CLIENTS, *ON_POSTGRES))
 USUAL: Final = tuple(name for name in SUBJECTS if name not in _SPECIAL)
 """Those that are measured unless others are named."""

@@ -28,6 +28,7 @@ from quorate.shards.node.effects import ClientSender, EffectRunner, PeerSender
 from quorate.shards.ports.effects import Effects, TracedCall
 from quorate.shards.ports.store import Syncer
 from quorate.shards.process.faults import Contained
+from quorate.shards.system.timing import Timing
 
 HAND_OVER_S: Final = 1.0
 HOLD_MS: Final = 5
@@ -49,6 +50,10 @@ DEADLINE_S: Final = 0.001
 
 class Rounds(Protocol):
     """The part of the engine that the driver uses."""
+
+    @property
+    def timing(self) -> Timing:
+        """That of the cluster."""
 
     @property
     def ready(self) -> bool:

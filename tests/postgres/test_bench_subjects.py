@@ -11,9 +11,7 @@ import pytest
 from quorate.bench.peers import postgres_subjects
 from quorate.bench.peers.postgres_subjects import CALLERS_MAX, ON_POSTGRES, POSTGRES_WORKLOADS
 from quorate.bench.postgres.server import VARIABLE
-from quorate.bench.runs.merging import merge
 from quorate.bench.runs.results import Load, Shape, read
-from quorate.bench.runs.targets import reached
 from tests.helpers.devprocess import environment, quorate
 from tests.helpers.waiting import GUARD_S
 
@@ -50,7 +48,6 @@ def test_one_run_compares_both_with_a_single_node(data):
     assert [len(one.cost.resident_mb) for one in run.measurements] == [2, 1, 0]
     alone = run.measurements[-1]
     assert alone.cost.written_bytes > 128 * alone.load.operations, "PostgreSQL's first process writes nothing"
-    assert [one.peer for one in reached(merge([run], "quorate-postgres"))] == ["quorate-one", "postgres"]
 
 
 def test_watchers_and_the_kill_find_the_active_process(data):

@@ -21,11 +21,10 @@ from quorate.bench.runs.compare import (
     counts,
 )
 from quorate.bench.runs.medians import THROUGHPUT, Spread
-from quorate.bench.runs.merging import merge
+from quorate.bench.runs.merging import BASE, merge
 from quorate.bench.runs.results import Run, Shape, read
 from quorate.bench.runs.shapes import describe_loads
 from quorate.bench.runs.summary import format_figure, show_here
-from quorate.bench.runs.targets import BASE
 from quorate.ops.cli.arguments import GLOBAL, Flag, read_by
 from quorate.ops.cli.exits import DONE, FAILED, USAGE, Failure, UsageError, notice, one_line
 from quorate.ops.cli.output import (

@@ -17,9 +17,8 @@ from quorate.bench.runs.page import page
 from quorate.bench.runs.panels import distribution, nines, sweeps
 from quorate.bench.runs.plots import Axis, Bar, Point, Series, bars, curves
 from quorate.bench.runs.results import Run, Shape, write
-from quorate.bench.runs.targets import reached
 from quorate.ops.cli import app
-from tests.helpers.bench_runs import MACHINE, WRITES, latencies, measurement, run, svg
+from tests.helpers.bench_runs import MACHINE, latencies, measurement, run, svg
 
 pytestmark = pytest.mark.long("laboratory")
 Ran = Callable[..., tuple[int, str, str]]
@@ -111,36 +110,10 @@ def test_the_page_shows_notes_missing_systems_failures_machine_and_command(whole
         assert text in whole
 
 
-def test_ratios_and_targets_are_shown_with_the_measured_value(whole: str) -> None:
-    ours, theirs = WRITES["quorate"][3], WRITES["etcd-native"][3]
-    row = next(row for row in whole.split("<tr>") if "≥ 4 × etcd-native" in row)
-    shown = float(re.findall(r"<td>([\d.]+)×</td>", row)[0])
-    assert shown == pytest.approx(ours / theirs, rel=0.03)
-    assert "missed" in row
-    assert 'class="good">met' in next(row for row in whole.split("<tr>") if "≤ 0.4" in row)
-
-
-def test_a_ratio_above_one_means_that_the_base_is_better() -> None:
-    targets = reached(merge([run()], "quorate"))
-    found = {(one.target.workload, one.target.callers, one.target.figure): one for one in targets}
-    read = found["read", 1, "p50 ms"]
-    assert read.value > 1
-    assert read.is_met
-    assert not found["write", 16, "ops/s"].is_met
-    assert found["write", 256, "ops/s"].peer is not None
-
-
-def test_targets_for_many_groups_are_relative_to_one_group() -> None:
-    one = next(one for one in reached(merge([run()], "quorate")) if one.target.peer_groups == 1)
-    assert one.target.limit == "≥ 0.85 × quorate with 1 group"
-    assert one.value == pytest.approx(21900 / 22980, rel=0.03)
-    assert one.is_met
-
-
-def test_targets_need_a_measured_peer() -> None:
-    assert list(reached(merge([few(("quorate", 100.0), ("nats", 100.0))], "quorate"))) == []
-    (one,) = reached(merge([few(("quorate", 100.0), ("etcd-native", 40.0))], "quorate"))
-    assert (one.peer, one.is_met, round(one.value, 2)) == ("etcd-native", True, 2.5)
+def test_a_page_says_how_many_times_better_the_base_is_and_judges_nothing() -> None:
+    text = page(merge([few(("quorate", 100.0), ("etcd-native", 40.0))], "quorate"))
+    assert "2.5" in text[text.index("beside each other system") :].partition("</table>")[0]
+    assert "Targets" not in text
 
 
 def test_a_page_can_be_made_of_one_measurement() -> None:

@@ -1,0 +1,93 @@
+"""Limits for the memory and the processor time of a process."""
+
+from __future__ import annotations
+
+import math
+import os
+import resource
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+_V2: Final = Path("/sys/fs/cgroup")
+_PERIOD_US: Final = 10_000
+"""Of a limit for processor time. A process that has used its share waits for the next period."""
+_QUOTA_US_MIN: Final = 1000
+
+
+class MemoryLimit:
+    """A limit for a process. A control group counts all of its memory, with the kernel's cache of its
+    files. Where none can be made, for instance without root, the limit is for what the process allocates."""
+
+    def __init__(self, name: str, limit_bytes: int) -> None:
+        self._bytes: Final = limit_bytes
+        self._group: Final = _make_group(
+            name, "memory", {"memory.limit_in_bytes": limit_bytes}, {"memory.max": limit_bytes}
+        )
+
+    @property
+    def kind(self) -> str:
+        """How the kernel enforces it."""
+        return "RLIMIT_DATA" if self._group is None else "control group"
+
+    def add(self, pid: int) -> None:
+        """Applies the limit to a process. Raises OSError."""
+        if self._group is None:
+            resource.prlimit(pid, resource.RLIMIT_DATA, (self._bytes, self._bytes))
+        else:
+            (self._group / "cgroup.procs").write_text(str(pid))
+
+    def close(self) -> None:
+        """Removes the control group, whose processes have ended."""
+        if self._group is not None:
+            self._group.rmdir()
+
+
+class ProcessorLimit:
+    """A share of a core for a process, with all its threads."""
+
+    def __init__(self, name: str, share: float) -> None:
+        """Raises RuntimeError if no control group can be made."""
+        period_us = max(_PERIOD_US, math.ceil(_QUOTA_US_MIN / share))
+        quota_us = round(period_us * share)
+        first = {"cpu.cfs_period_us": period_us, "cpu.cfs_quota_us": quota_us}
+        group = _make_group(name, "cpu", first, {"cpu.max": f"{quota_us} {period_us}"})
+        if group is None:
+            raise RuntimeError("no control group for processor time can be made here; run this as root")
+        self._group: Final = group
+
+    def add(self, pid: int) -> None:
+        """Applies the limit to a process. Raises OSError."""
+        (self._group / "cgroup.procs").write_text(str(pid))
+
+    def close(self) -> None:
+        """Removes the control group, whose processes have ended."""
+        self._group.rmdir()
+
+
+def _make_group(
+    name: str, controller: str, first: Mapping[str, object], second: Mapping[str, object]
+) -> Path | None:
+    """``first``, ``second``: the files to write with these versions of control groups."""
+    is_v2 = (_V2 / "cgroup.controllers").exists()
+    group = (_V2 if is_v2 else _V2 / controller / _own_group(controller)) / f"{name}-{os.getpid()}"
+    try:
+        group.mkdir()
+    except OSError:
+        return None
+    try:
+        for file, value in (second if is_v2 else first).items():
+            (group / file).write_text(str(value))
+    except OSError:
+        group.rmdir()
+        return None
+    return group
+
+
+def _own_group(controller: str) -> str:
+    """This process's control group, relative to the root of the hierarchy."""
+    for line in Path("/proc/self/cgroup").read_text().splitlines():
+        _, controllers, path = line.split(":", 2)
+        if controller in controllers.split(","):
+            return path.lstrip("/")
+    return ""
