@@ -133,7 +133,7 @@ async def run(options: Options, first: Settings, count: int, *, until_eof: bool)
         if until_eof:
             nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
         nursery.start_soon(computer.run)
-    await computer.manager.tell("READY=1" if computer.code == DONE else "STOPPING=1", status="stopped")
+    await computer.manager.tell(status="stopped")
     return computer.code
 
 
@@ -176,6 +176,8 @@ class _Computer:
             others = [directory_of(self._first.data, number) for number in self._numbers[1:]]
             while any(map(is_member, others)):  # noqa: ASYNC110 - other processes change them
                 await trio.sleep(_LOOK_S)
+            # systemd would count an end before READY as a failure, and start the computer again.
+            await self.manager.tell("READY=1")
             self.scope.cancel()
 
     async def _run_further(self, number: int) -> None:
