@@ -82,8 +82,9 @@ def settings_of(first: Settings, number: int, count: int) -> Settings:
         advertise=moved(first.advertise), peer=first.peer and moved(first.peer),
         admin=first.admin and moved(first.admin), health=first.health and moved(first.health),
         grpc=first.grpc and moved(first.grpc), etcd=tuple((moved(one), space) for one, space in first.etcd),
-        cluster={name: moved(first.cluster[first.name])}, join=tuple(dict.fromkeys(members)), spare=False,
-        leaves=number > count,
+        # With the first node's address it finds its cluster after the computer has got other addresses.
+        cluster={**first.cluster, name: moved(first.cluster[first.name])}, join=tuple(dict.fromkeys(members)),
+        spare=False, leaves=number > count,
     )
 
 

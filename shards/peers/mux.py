@@ -346,7 +346,7 @@ class Mux:
             self._log_once(name, f"cannot reach {name} at {address_text(address)}: {reason}")
         elif await self._connection(*found, name, purpose):
             return True
-        if purpose == Purpose.CARRY and self._cluster.get(name) == addresses:
+        if (purpose == Purpose.CARRY or found is None) and self._cluster.get(name) == addresses:
             self._cluster[name] = (*addresses[1:], address)  # The next attempt takes the next address.
         return False
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any
 
 from quorate.primitives.host.layout import table_prefix
@@ -10,6 +11,7 @@ from quorate.primitives.replicated import versions as kv_versions
 from quorate.primitives.types.etcd.handle import Etcd
 from quorate.primitives.types.etcd.wire import EtcdPut
 from quorate.primitives.wire.records import Answer
+from quorate.router.session.settings import SessionSettings
 from quorate.shards.etcd.space import KeySpace, Member
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
@@ -25,6 +27,7 @@ class SpacePort(LocalPort):
         self.other = Etcd(LocalPort(self.group), "")
         """Another client."""
         client: Any = self
+        self.driver = SimpleNamespace(core=SimpleNamespace(settings=SessionSettings()))
         self.space = KeySpace(client, "", Member(1, 1, 1))
 
     async def query(self, ref: Any, op: int, *args: Any, **options: Any) -> Answer | None:
