@@ -22,7 +22,7 @@ from tests.helpers.devprocess import ROOT, free_port
 
 pytestmark = pytest.mark.cluster
 FOLDERS = ("quorate", "ops", "bench", "shards", "router", "raftgroup", "primitives")
-EXTRAS = {**dict.fromkeys(("budget", "catchup", "growth", "pressure"), "bench"), "tasks": "celery"}
+EXTRAS = {**dict.fromkeys(("budget", "catchup", "growth", "pressure", "scale"), "bench"), "tasks": "celery"}
 PROGRAM = """\
 import sys
 from typing import assert_type

@@ -230,7 +230,9 @@ def test_status_and_metrics_show_lost_writes_and_a_bundle_does_not_name_the_clie
 
 
 @pytest.mark.long("scenarios")
-def test_the_dashboard_and_the_status_show_text_from_the_database_as_text(cluster, server, tmp_path, run):
+def test_the_dashboard_and_the_status_show_text_from_the_database_as_text(
+    cluster, server, tmp_path, run, monkeypatch
+):
     if reason := missing():
         pytest.skip(reason)
     first, _ = start_two(cluster)
@@ -238,6 +240,7 @@ def test_the_dashboard_and_the_status_show_text_from_the_database_as_text(cluste
         f"INSERT INTO {cluster.schema}.processes SELECT 'evil', '{EVIL}', '{EVIL}', 'standby', '{EVIL}', "
         f"level, cluster, 0, 0, '90 s', now() + '1 h' FROM {cluster.schema}.processes LIMIT 1"
     )
+    monkeypatch.delenv("TMPDIR")  # That of the cluster is too long for the path of Chromium's socket.
     with browser(tmp_path) as window:
         window.show(1280)
         window.open(f"http://{first.address}/")

@@ -3,7 +3,7 @@
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, contextmanager
 
 import pytest
 
@@ -36,10 +36,13 @@ def listens(address):
     return connection is not None
 
 
+@contextmanager
 def through(cluster, number):
-    """A client that is given one address."""
+    """A client that is given one address, and has connected to it."""
     wait_until(lambda: listens(cluster.addresses[number]))
-    return quorate.blocking.connect(f"quorate://{cluster.addresses[number]}")
+    with quorate.blocking.connect(f"quorate://{cluster.addresses[number]}") as client:
+        client.status()
+        yield client
 
 
 def test_each_port_of_a_standby_leads_to_the_active_process_and_serves_after_its_death(cluster):
