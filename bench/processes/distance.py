@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import sys
 import tempfile
 import time
 from itertools import pairwise
@@ -14,12 +13,11 @@ from typing import Final
 
 import trio
 
-from quorate.bench.processes.gap import NAMES, at, probe_lines, probing
+from quorate.bench.processes.faults_machine import QUEUE, start_holder
+from quorate.bench.processes.gap import NAMES, acknowledgements, at, probe_lines, probing
 from quorate.bench.processes.network import Network, a_network
-from quorate.bench.processes.nodes import Cluster, ClusterFailed, a_cluster
-from quorate.bench.runs.scratch import environment
+from quorate.bench.processes.nodes import Cluster, a_cluster
 
-QUEUE: Final = 7
 SETTLE_SECONDS: Final = 15.0
 """For the leaders to reach their preferred nodes, which takes elections, too."""
 DOWN_SECONDS: Final = 20.0
@@ -67,14 +65,7 @@ async def _move_away(
     network: Network, name: str, delay_s: float, loss: float, holders: list[trio.Process]
 ) -> None:
     """Delays and loses what the other nodes send to one. Clients are near all nodes."""
-    module = sys.executable, "-P", "-m", "quorate.bench.processes.holding"
-    options = "--queue", f"{QUEUE}", "--least", f"{delay_s}", "--most", f"{delay_s}"
-    holder = await trio.lowlevel.open_process(
-        network.command(name, *module, *options), stdout=-1, env=environment()
-    )
-    holders.append(holder)
-    if holder.stdout is None or not await holder.stdout.receive_some():
-        raise ClusterFailed("no packets can be held back here")
+    await start_holder(network, name, delay_s, delay_s, holders)
     for other in NAMES:
         if other != name:
             network.lose(name, loss, source=other)
@@ -93,10 +84,7 @@ async def _load(cluster: Cluster, text: Path, arguments: argparse.Namespace) -> 
         for other in cluster.network.members[1:]:
             cluster.network.cut(NAMES[0], other)
         await trio.sleep(DOWN_SECONDS)
-    acknowledged: dict[int, list[float]] = {}
-    for what, group, moment in probe_lines(text):
-        if what == "ack":
-            acknowledged.setdefault(group, []).append(moment)
+    acknowledged = acknowledgements(probe_lines(text))
     usual = _pauses(acknowledged, began, ended)
     elections = sum(after[group] > before[group] for group in after)
     print(f"{len(usual):,} writes in {ended - began:.0f} s; groups that had an election: {elections}")

@@ -9,7 +9,7 @@ from typing import ClassVar, Final
 import trio
 
 from quorate.bench.processes.faults import Fault, Surroundings, fault
-from quorate.bench.processes.network import Rule
+from quorate.bench.processes.network import Network, Rule
 from quorate.bench.processes.nodes import STORE_FAILED, ClusterFailed
 from quorate.bench.processes.stores import SLOW, SMALL
 from quorate.bench.runs.scratch import environment
@@ -18,6 +18,23 @@ QUEUE: Final = 1
 END_SECONDS: Final = 10.0
 """The time within which a node must end after a fatal fault."""
 DAY: Final = 86_400
+
+
+async def start_holder(
+    network: Network, name: str, least_s: float, most_s: float, holders: list[trio.Process]
+) -> None:
+    """Starts ``holding.py`` for a node's ``QUEUE``, and adds it to the ``holders`` that the caller must end.
+    Raises :class:`ClusterFailed`."""
+    process = await trio.lowlevel.open_process(
+        network.command(
+            name, sys.executable, "-P", "-m", "quorate.bench.processes.holding", "--queue", str(QUEUE),
+            "--least", f"{least_s}", "--most", f"{most_s}",
+        ),
+        stdout=-1, env=environment(),
+    )
+    holders.append(process)
+    if process.stdout is None or not await process.stdout.receive_some():
+        raise ClusterFailed("no packets can be held back here")
 
 
 @fault
@@ -37,17 +54,7 @@ class Delay(Fault):
         most = least * self.random.choice((1.0, 1.2, 2.0))
         names = self.cluster.names if self.random.randrange(3) == 0 else [await self.surroundings.one()]
         for name in names:
-            process = await trio.lowlevel.open_process(
-                self.network.command(
-                    name, sys.executable, "-P", "-m", "quorate.bench.processes.holding",
-                    "--queue", str(QUEUE),
-                    "--least", f"{least}", "--most", f"{most}",
-                ),
-                stdout=-1, env=environment(),
-            )
-            self._holders.append(process)
-            if process.stdout is None or not await process.stdout.receive_some():
-                raise ClusterFailed("no packets can be held back here")
+            await start_holder(self.network, name, least, most, self._holders)
             self._rules.append(self.network.queue(name, QUEUE))
         return f"{', '.join(names)}: {least * 1000:.0f} to {most * 1000:.0f} ms"
 

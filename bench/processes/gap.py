@@ -159,11 +159,17 @@ def probe_lines(path: Path) -> Iterator[list[Any]]:
             yield json.loads(line)
 
 
-def _analyse(trials: list[Trial], lines: list[list[Any]]) -> None:
-    acknowledged: dict[int, list[float]] = {}
+def acknowledgements(lines: Iterable[list[Any]]) -> dict[int, list[float]]:
+    """When each group acknowledged the probe's writes."""
+    found: dict[int, list[float]] = {}
     for what, group, moment in lines:
         if what == "ack":
-            acknowledged.setdefault(group, []).append(moment)
+            found.setdefault(group, []).append(moment)
+    return found
+
+
+def _analyse(trials: list[Trial], lines: list[list[Any]]) -> None:
+    acknowledged = acknowledgements(lines)
     looks = [(moment, leaders) for what, leaders, moment in lines if what == "leaders"]
     for trial in trials:
         node = NAMES.index(trial.node) + 1

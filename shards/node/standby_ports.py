@@ -18,11 +18,11 @@ from typing import Any, Final
 
 import trio
 
-from quorate.router.addresses import numeric_address
 from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
 from quorate.shards.database.journal import Report
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
+from quorate.shards.peers.mux import is_wildcard
 from quorate.shards.process.certificate import hosts_of, is_named
 from quorate.shards.process.config import Address, NodeConfig, StartError, address_text, text_address
 from quorate.shards.process.connection_limits import counted_host
@@ -46,9 +46,7 @@ def describe_ports(config: NodeConfig) -> str:
     """What standbys need to pass connections on to this process, as JSON. Raises :class:`StartError`."""
     ports = {}
     for name, (host, port) in _services(config).items():
-        number = numeric_address(host)
-        is_any = number is not None and number.is_unspecified
-        ports[name] = address_text((config.advertise[0] if is_any else host, port))
+        ports[name] = address_text((config.advertise[0] if is_wildcard(host) else host, port))
     ports["clients"] = address_text(config.advertise)
     try:
         return json.dumps({"ports": ports, "hosts": None if config.tls is None else hosts_of(config.tls)})
@@ -151,7 +149,7 @@ class StandbyPorts(SystemNetwork):
             if target and (onward := text_address(target)):
                 for listener in self._listeners[address]:
                     nursery.start_soon(self._accept, name, listener, onward, start)
-            # Another thread changes them.
+            # It polls, since the thread of the roles changes both and sets no event.
             while (self._target(name), self._active_id()) == (target, active):  # noqa: ASYNC110
                 await trio.sleep(LOOK_S)
             nursery.cancel_scope.cancel()

@@ -52,7 +52,7 @@ def main(directory):
         for number, name in enumerate(NAMES, start=1):
             client.counter(name).add(number)
         while not is_spread(client):
-            time.sleep(0.1)
+            time.sleep(0.1)  # No event says that the balancer has moved a group.
         for pid in (computer.process.pid, *re.findall(r'"pid": (\d+)', computer.said()), os.getpid()):
             os.kill(int(pid), signal.SIGKILL)
 
