@@ -62,9 +62,9 @@ class EngineSettings:
     """Size of a snapshot's part. One row always fits."""
     snapshot_window_bytes: int = 1 << 20
     """Unacknowledged bytes of each snapshot."""
-    snapshot_bytes_a_second: int = 24 << 20
-    """Rate of a node's outgoing snapshots together, and of its incoming ones. Rows count for more than their
-    size, see ``Pace``, so that neither takes more than about a sixth of a processor."""
+    snapshot_bytes_a_second: int = 48 << 20
+    """Rate of a node's outgoing snapshots together, and of its incoming ones. Backups get half of it. Their
+    rows count for more than their size, see ``Pace``, so they take at most about a sixth of a processor."""
     snapshots_sent_max: int = 4
     """Snapshots that a node sends at a time."""
     snapshots_received_max: int = 8
@@ -87,7 +87,7 @@ class EngineSettings:
     compare_interval_ms: int = 60_000
     """A leader compares the replicas of a group that changes at most this often."""
     compare_bytes_a_second: int = 8 << 20
-    """Rate at which a node hashes state for such comparisons, counted as for snapshots."""
+    """Rate at which a node hashes state for such comparisons, counted as for backups."""
     watches_max: int = 100_000
     """Watches that a node serves."""
     watches_a_connection_max: int = 4096

@@ -132,7 +132,7 @@ class Backups:
         self._transfers: dict[tuple[GroupId, int], _Transfer] = {}
         self._asked: dict[tuple[GroupId, int], None] = {}
         """Transfers whose next piece a client waits for, the first one first."""
-        self._pace: Final = Pace(self._settings.snapshot_bytes_a_second)
+        self._pace: Final = Pace(settings.snapshot_bytes_a_second // 2)
 
     @property
     def is_idle(self) -> bool:

@@ -1,4 +1,4 @@
-"""Limits how fast snapshots are sent or received, so that clients are served meanwhile."""
+"""Limits how fast snapshots, backups and hashes of states go, so that clients are served meanwhile."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Pace:
         """How long the next part has to wait; 0 if it is due."""
         return max(0, (self._due_us + 999) // 1000 - now_ms)
 
-    def took(self, now_ms: int, size: int, rows: int) -> None:
-        """Counts a part with so many bytes and rows."""
+    def took(self, now_ms: int, size: int, rows: int = 0) -> None:
+        """Counts a part with so many bytes. With its ``rows``, the pace also limits the processor's time."""
         cost = size + rows * ROW_COST_BYTES
         self._due_us = max(self._due_us, now_ms * 1000 - _ARREARS_US) + cost * 1_000_000 // self._rate

@@ -96,10 +96,9 @@ class IncomingSnapshot:
         self.heard_ms = now_ms
         return True
 
-    def store(self, batch: Batch) -> tuple[int, int]:
-        """Adds the rows of the next part to ``batch``. Returns the part's size and the number of its rows.
-        Raises :class:`ProtocolError` if the part is malformed or the hash of all rows is wrong."""
-        rows_before = self._rows
+    def store(self, batch: Batch) -> int:
+        """Adds the rows of the next part to ``batch``. Returns the part's size. Raises :class:`ProtocolError`
+        if the part is malformed or the hash of all rows is wrong."""
         part = self._pending.popleft()
         self._pending_bytes -= len(part)
         if not self._has_rows:
@@ -117,7 +116,7 @@ class IncomingSnapshot:
         else:
             raise ProtocolError("a second head of a snapshot")
         self.expected += 1
-        return len(part), self._rows - rows_before
+        return len(part)
 
     def delete(self, batch: Batch) -> None:
         """Deletes the rows that were stored."""
@@ -292,7 +291,7 @@ class SnapshotReceiver:
                 self._receiving[group] = self._receiving.pop(group)
                 batch = self._writer.batch()
                 try:
-                    self._pace.took(now_ms, *snapshot.store(batch))
+                    self._pace.took(now_ms, snapshot.store(batch))
                 except ProtocolError as error:
                     self._report(snapshot, Taken.REFUSED, text=str(error))
                     self._abandon(group)

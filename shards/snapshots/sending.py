@@ -3,7 +3,7 @@
 When a follower needs entries that the leader has already cut from its log, the leader has the group's applied
 state written to the store and opens a cursor on it. The cursor keeps showing that state, whatever is written
 later. The state is sent in parts, at the lowest priority, and the parts of all transfers share one limit of
-bytes a second.
+bytes a second. A round sends one part at most, so snapshots get less of the processor the busier a node is.
 
 Only a bounded number of bytes is sent ahead of the receiver's acknowledgements. Unacknowledged parts stay in
 memory and are sent again over a new connection; the receiver recognizes them by number. A transfer that makes
@@ -32,7 +32,7 @@ from quorate.shards.snapshots.wire import (
     Taken,
     encode_end,
     encode_head,
-    encode_row,
+    encode_rows,
     encode_snapshot,
 )
 
@@ -72,17 +72,16 @@ class OutgoingSnapshot:
         """Whether there is another part, and fewer than ``window_bytes`` are unacknowledged."""
         return self._walk is not None and self._window_bytes < window_bytes
 
-    def send(self, term: Term, part_bytes: int, out: Outbox) -> tuple[int, int]:
-        """Sends the next part. Returns its size, which exceeds ``part_bytes`` by at most a row, and the
-        number of its rows. ``term`` is the leader's."""
-        rows_before = self._rows
+    def send(self, term: Term, part_bytes: int, out: Outbox) -> int:
+        """Sends the next part. Returns its size, which exceeds ``part_bytes`` by at most a row. ``term`` is
+        the leader's."""
         part = self._make(part_bytes)
         self._window.append((self._next, part))
         self._window_bytes += len(part)
         self.sent_bytes += len(part)
         self._send(term, self._next, part, out)
         self._next += 1
-        return len(part), self._rows - rows_before
+        return len(part)
 
     def send_again(self, term: Term, out: Outbox) -> None:
         """Sends the unacknowledged parts over a new connection: the old one may have lost them."""
@@ -107,20 +106,12 @@ class OutgoingSnapshot:
         if self._head is not None:
             head, self._head = self._head, None
             return head
-        rows: list[bytes] = []
-        size = 0
-        for key, value in self._walk or ():
-            row = encode_row(key, value)
-            rows.append(row)
-            size += len(row)
-            if size >= part_bytes:
-                break
+        body, rows = encode_rows(self._walk or (), part_bytes)
         if not rows:
             self._walk = None  # Frees the cursor.
             return encode_end(self._rows, self._hash.digest())
-        body = b"".join(rows)
         self._hash.update(body)
-        self._rows += len(rows)
+        self._rows += rows
         return bytes((Part.ROWS,)) + body
 
 
@@ -255,7 +246,7 @@ class SnapshotSender:
             if not driver.leads:
                 del self._sending[key]
             elif not self._pace.wait_ms(now_ms) and self._may_send(sending):
-                self._pace.took(now_ms, *sending.send(driver.replica.term, settings.snapshot_part_bytes, out))
+                self._pace.took(now_ms, sending.send(driver.replica.term, settings.snapshot_part_bytes, out))
                 self._sending[key] = self._sending.pop(key)
                 break
 

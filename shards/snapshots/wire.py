@@ -15,7 +15,7 @@ The receiver replies with SNAPSHOT_REPLY sections. All integers are big-endian.
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from quorate.primitives.errors import ProtocolError
@@ -94,6 +94,20 @@ def encode_row(key: bytes, value: bytes) -> bytes:
     return _ROW.pack(len(key), len(value)) + key + value
 
 
+def encode_rows(rows: Iterable[tuple[bytes, bytes]], size: int) -> tuple[bytes, int]:
+    """Takes rows until they have ``size`` bytes. Returns them encoded, and their number."""
+    pieces: list[bytes] = []
+    sizes = _ROW.pack
+    for key, value in rows:
+        pieces.append(sizes(len(key), len(value)))
+        pieces.append(key)
+        pieces.append(value)
+        size -= 8 + len(key) + len(value)
+        if size <= 0:
+            break
+    return b"".join(pieces), len(pieces) // 3
+
+
 def encode_end(rows: int, digest: bytes) -> bytes:
     """Encodes the last part."""
     return _END.pack(Part.END, rows, digest)
@@ -115,16 +129,19 @@ def decode_rows(part: bytes) -> Iterator[tuple[bytes, bytes]]:
     """The rows of a part of rows. Raises :class:`ProtocolError`."""
     at, end = 1, len(part)
     while at < end:
-        try:
-            key_size, value_size = _ROW.unpack_from(part, at)
-        except struct.error:
-            raise ProtocolError("a snapshot's row is cut off") from None
+        if at + 8 > end:
+            raise ProtocolError("a snapshot's row is cut off")
+        middle = at + 8 + _size(part, at)
+        stop = middle + _size(part, at + 4)
         at += 8
-        middle, stop = at + key_size, at + key_size + value_size
         if stop > end:
             raise ProtocolError("a snapshot's row runs beyond its part")
         yield part[at:middle], part[middle:stop]
         at = stop
+
+
+def _size(part: bytes, at: int) -> int:
+    return part[at] << 24 | part[at + 1] << 16 | part[at + 2] << 8 | part[at + 3]
 
 
 def decode_end(part: bytes) -> End:

@@ -10,7 +10,7 @@ from quorate.primitives.wire.ids import GroupId
 from quorate.raftgroup.types import Entry, Index, Term
 from quorate.shards.messages.log_record import decode_record, record_term
 from quorate.shards.ports.store import StoreDamaged
-from quorate.shards.store.cursors import Cursor
+from quorate.shards.store.cursors import Cursor, DatabaseIterator
 from quorate.shards.store.layout import LOG_KEY, state_end, state_prefix
 
 
@@ -102,18 +102,29 @@ def forward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tup
     try:
         cursor.iterator.seek(begin)
         cursor.user = me
-        while cursor.iterator.valid():
-            key = cursor.iterator.key()
-            if key >= stop:
-                return
-            yield key[cut:], cursor.iterator.value()
+        row = _row(cursor.iterator)
+        while row is not None and row[0] < stop:
+            key, value = row
+            yield key[cut:], value
             if cursor.user is not me:
                 cursor.iterator.seek(key)
                 cursor.user = me
-            cursor.iterator.next()
-        cursor.iterator.status()
+            row = _next_row(cursor.iterator)
     except Exception as error:
         raise cursor.failure(error) from error
+
+
+def _next_row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
+    iterator.next()
+    return _row(iterator)
+
+
+def _row(iterator: DatabaseIterator) -> tuple[bytes, bytes] | None:
+    key = iterator.key()
+    if key is None:
+        iterator.status()
+        return None
+    return key, iterator.value()
 
 
 def backward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tuple[bytes, bytes]]:
@@ -125,7 +136,7 @@ def backward(cursor: Cursor, begin: bytes, stop: bytes, cut: int) -> Iterator[tu
         cursor.user = me
         while cursor.iterator.valid():
             key = cursor.iterator.key()
-            if key < begin:
+            if key is None or key < begin:
                 return
             if key < stop:
                 yield key[cut:], cursor.iterator.value()
