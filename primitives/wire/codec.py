@@ -77,8 +77,8 @@ _ONE_SHORT: Final = tuple(bytes((0x81, 0x40 + size)) for size in range(24))
 """By length: the start of an envelope with one short byte string. Most commands have only a key as argument,
 so they are encoded and decoded without cbor2."""
 _NOTHING: Final = b"\x80"
-_TINY: Final[dict[bytes, list[int]]] = {_NOTHING: [], **{bytes((0x81, n)): [n] for n in range(24)}}
-"""The envelopes of nothing and of one small number, which counters and locks use."""
+_BYTE: Final[tuple[bytes, ...]] = tuple(bytes((number,)) for number in range(256))
+_FLAT_MAX: Final = 1 << 62
 
 _BYTES_HEADS: Final[tuple[bytes, ...]] = tuple(dumps(bytes(size))[: -size or None] for size in range(256))
 _STR_HEADS: Final[tuple[bytes, ...]] = tuple(dumps("x" * size)[: -size or None] for size in range(256))
@@ -117,10 +117,74 @@ def pack(items: list[Any]) -> bytes:
         return _ONE_SHORT[len(items[0])] + items[0]
     if not items:
         return _NOTHING
-    data: bytes = dumps(items, canonical=True)
+    data: bytes = _pack_flat(items) or dumps(items, canonical=True)
     if len(data) > ENVELOPE_BYTES_MAX:
         raise TooLarge(f"arguments of {len(data)} bytes; at most {ENVELOPE_BYTES_MAX} are allowed")
     return data
+
+
+def _pack_flat(items: list[Any]) -> bytes:
+    """Encodes a few numbers, bools and short byte strings, as most arguments are. Returns nothing for other
+    items. A call of cbor2 alone takes longer."""
+    if len(items) > _TINY_STRING_MAX:
+        return b""
+    pieces = [_BYTE[0x80 + len(items)]]
+    for item in items:
+        kind = type(item)
+        if kind is int:
+            number: int = item
+            if not -_FLAT_MAX < number < _FLAT_MAX:
+                return b""
+            pieces.append(_number_head(0, number) if number >= 0 else _number_head(0x20, -1 - number))
+        elif kind is bytes and len(item) < 256:
+            pieces.append(_BYTES_HEADS[len(item)])
+            pieces.append(item)
+        elif kind is bool:
+            pieces.append(_BYTE[0xF5 if item else 0xF4])
+        else:
+            return b""
+    return b"".join(pieces)
+
+
+def _number_head(first: int, number: int) -> bytes:
+    if number < 24:
+        return _BYTE[first + number]
+    if number < 0x100:
+        return _BYTE[first + 24] + _BYTE[number]
+    extra = 1 if number < 0x1_0000 else 2 if number < 0x1_0000_0000 else 3
+    return _BYTE[first + 24 + extra] + number.to_bytes(1 << extra, "big")
+
+
+def _unpack_flat(data: bytes) -> list[Any] | None:
+    """The inverse of :func:`_pack_flat`; None for all else, which cbor2 then decodes or refuses."""
+    size = len(data)
+    if not size or not 0x80 <= data[0] <= 0x80 + _TINY_STRING_MAX:
+        return None
+    items: list[Any] = []
+    at = 1
+    while at < size:
+        first = data[at]
+        at += 1
+        if first in (0xF4, 0xF5):
+            items.append(first == 0xF5)
+            continue
+        number = first & 31
+        if first >= 0x60 or number > 27:
+            return None
+        if number >= 24:
+            end, number = at + (1 << (number - 24)), 0
+            while at < min(end, size):
+                number = number << 8 | data[at]
+                at += 1
+            at = end
+        if first < 0x40:
+            items.append(number if first < 0x20 else -1 - number)
+        elif number > size:
+            return None
+        else:
+            items.append(data[at : at + number])
+            at += number
+    return items if at == size and len(items) == data[0] - 0x80 else None
 
 
 def unpack(data: bytes) -> list[Any]:
@@ -130,10 +194,10 @@ def unpack(data: bytes) -> list[Any]:
     size = len(data)
     if 1 < size < len(_ONE_SHORT) + 2 and data[0] == 0x81 and data[1] == 0x40 + size - 2:
         return [data[2:]]
-    if size <= 2 and (tiny := _TINY.get(data)) is not None:
-        return [*tiny]
     if size > ENVELOPE_BYTES_MAX:
         raise ValueError(f"an envelope of {size} bytes")
+    if (flat := _unpack_flat(data)) is not None:
+        return flat
     items = _decode(data, _ENVELOPE_TAGS, ENVELOPE_DEPTH_MAX)
     if type(items) is not list:
         raise ValueError("not an array")

@@ -433,3 +433,25 @@ def test_names_are_nfc_bounded_and_without_control_characters() -> None:
         check_name("\u00e9" * (NAME_BYTES_MAX // 2) + "a")
     with pytest.raises(TypeError):
         check_name(b"a")  # type: ignore[arg-type]  # that is what is refused
+
+
+EDGES = [sign * (1 << bits) + by for sign in (1, -1) for bits in (0, 8, 16, 32, 62) for by in (-2, -1, 0, 1)]
+FLAT = st.lists(
+    st.booleans() | st.integers(-30, 30) | st.sampled_from([*EDGES, INT_MIN, INT_MAX, (1 << 64) - 1])
+    | st.sampled_from([0, 1, 23, 24, 255, 256, 300]).map(bytes),
+    max_size=25,
+)
+
+
+@given(FLAT)
+def test_flat_envelopes_have_the_bytes_that_cbor2_gives_them(items: list[Any]) -> None:
+    assert pack(items) == dumps(items, canonical=True)
+    assert repr(unpack(pack(items))) == repr(items)
+
+
+@given(FLAT, st.data())
+def test_a_flat_envelope_that_is_cut_or_too_long_is_refused(items: list[Any], data: st.DataObject) -> None:
+    whole = pack(items)
+    for wrong in (whole[: data.draw(st.integers(0, len(whole) - 1))], whole + b"\x01"):
+        with pytest.raises(ValueError, match="CBOR"):
+            unpack(wrong)
