@@ -16,7 +16,7 @@ from quorate.primitives.host.instances import Instance, Instances
 from quorate.primitives.host.tables import Tables
 from quorate.primitives.levels import LEVEL_OF_LARGE_KEY_SPACES
 from quorate.primitives.replicated.machine import OK, Result, RowsExceeded
-from quorate.primitives.wire.ids import PrimitiveId, Revision, SlotId
+from quorate.primitives.wire.ids import PrimitiveId, Revision
 from quorate.primitives.wire.limits import REQUEST_BYTES_MAX
 from quorate.primitives.wire.records import BadRecord
 from quorate.primitives.wire.transaction_records import (
@@ -118,4 +118,4 @@ class Transactions:
         return OK
 
     def _find(self, slot: int, created: int) -> Instance | None:
-        return self._instances.find((slot, PrimitiveId(SlotId(slot), Revision(created)), 0))
+        return self._instances.find((slot, tuple.__new__(PrimitiveId, (slot, created)), 0))

@@ -786,7 +786,7 @@ class Answer(NamedTuple):
 def decode_answer(data: bytes) -> Answer:
     """Decodes an answer. Raises ``struct.error`` if it is too short."""
     code, revision = ANSWER_HEADER.unpack_from(data)
-    return Answer(code, revision, data[ANSWER_HEADER.size :])
+    return tuple.__new__(Answer, (code, revision, data[ANSWER_HEADER.size :]))
 
 
 def encode_entry(log_time_ms: int, records: Iterable[bytes], level: int = 0) -> bytes:

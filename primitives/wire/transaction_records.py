@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.wire.codec import pack, unpack
-from quorate.primitives.wire.ids import PrimitiveId, Revision
+from quorate.primitives.wire.ids import PrimitiveId
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, ENVELOPE_BYTES_MAX, REQUEST_BYTES_MAX
 from quorate.primitives.wire.operations import Operation, Operations
 from quorate.primitives.wire.records import BadRecord, Command
@@ -101,7 +101,7 @@ def decode_parts(body: bytes) -> list[Part]:
             args = unpack(body[args_at:body_at])
         except ValueError:
             raise BadRecord(f"the arguments of call {len(parts) + 1} are no flat array of CBOR") from None
-        parts.append(Part(created, type_, op, kind, args, body[body_at:at]))
+        parts.append(tuple.__new__(Part, (created, type_, op, kind, args, body[body_at:at])))
     if not parts:
         raise BadRecord("no call")
     return parts
@@ -119,17 +119,17 @@ def decode_outcomes(answer: bytes) -> list[Outcome]:
     while at < len(answer):
         granted_by, code, size = _OUTCOME.unpack_from(answer, at)
         at += _OUTCOME.size + size
-        outcomes.append(Outcome(granted_by, code, answer[at - size : at]))
+        outcomes.append(tuple.__new__(Outcome, (granted_by, code, answer[at - size : at])))
     return outcomes
 
 
 def as_command(transaction: Command, part: Part) -> Command:
     """The command that a call of a transaction would be if it came alone."""
     slot = transaction.slot
-    return Command(
+    return tuple.__new__(Command, (
         transaction.session_id, transaction.number, slot, transaction.epoch, transaction.sequence, 0,
-        PrimitiveId(slot, Revision(part.created)), 0, part.type, part.op, (), part.args, part.body,
-    )
+        tuple.__new__(PrimitiveId, (slot, part.created)), 0, part.type, part.op, (), part.args, part.body,
+    ))
 
 
 def operation_of(described: Operations, part: Part) -> Operation | None:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, TypeVar, overload
+from functools import cache
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from quorate.primitives.handles.handle import ClientPort
-from quorate.primitives.handles.steps import Step, to_step
+from quorate.primitives.handles.steps import Step
+
+if TYPE_CHECKING:
+    from quorate.primitives.handles.transaction import Transaction
 
 A = TypeVar("A")
 B = TypeVar("B")
@@ -59,8 +63,11 @@ class Transacting:
         A transaction that is cancelled may have taken effect, like any write. The client then gives back the
         locks, tasks and elements that it took.
         """
-        from quorate.primitives.handles.transaction import (
-            Transaction,  # It loads the descriptions of all types.
-        )
+        return await _transaction()(self._sender(), steps).run()
 
-        return await Transaction(self._sender(), [to_step(one) for one in steps]).run()
+
+@cache
+def _transaction() -> type[Transaction]:
+    from quorate.primitives.handles.transaction import Transaction  # It loads the descriptions of all types.
+
+    return Transaction

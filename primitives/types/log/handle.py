@@ -304,7 +304,8 @@ class Log(WatchedHandle):
 
     async def append(self, value: Value) -> int:
         """Appends an entry and returns its index."""
-        return (await self.append_many([value]))[0]
+        encoded = encode_value(value)
+        return _number((await self._port.command(self._ref, Op.APPEND, [len(encoded)], encoded)).result)
 
     async def append_many(self, values: Iterable[Value]) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries

@@ -183,7 +183,9 @@ def _append(ctx: Context, args: list[Any], body: bytes) -> Result:
         event_id = ctx.emit(EventKind.PUT, key, value, kept=True)
         entries.put(key, _ENTRY.pack(event_id, ctx.log_time_ms, len(value)))
         index += 1
-    _save(ctx, _retained(ctx, state._replace(next=index, size=state.size + len(body))))
+    # Quicker than _replace, which is interpreted.
+    longer = tuple.__new__(_State, (state.oldest, state.first, index, state.size + len(body), *state[4:]))
+    _save(ctx, _retained(ctx, longer))
     return Code.OK, U64.pack(state.next)
 
 

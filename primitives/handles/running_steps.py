@@ -1,0 +1,295 @@
+"""The steps of a transaction at the client: runs each method up to its request, and later to its end.
+
+This is all of a transaction that does not wait, so it is compiled. ``transaction.py`` has the rest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping, Sequence
+from types import CoroutineType
+from typing import Any, Final, TypeVar
+
+from quorate.primitives.errors import ERRORS, Code, InvariantViolation, OutcomeUnknown, QuorateError, TooLarge
+from quorate.primitives.handles.gathering import Gathering
+from quorate.primitives.handles.handle import ClientPort
+from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.steps import NotApplied, Step, to_step
+from quorate.primitives.host.requests import OPERATIONS
+from quorate.primitives.types.etcd.machine import EtcdMachine
+from quorate.primitives.wire.records import Answer
+from quorate.primitives.wire.together import shown_name, split_name
+from quorate.primitives.wire.transaction_records import (
+    CALLS_MAX,
+    FAILURE,
+    RUNS_A_CLASS,
+    Part,
+    PartKind,
+    decode_outcomes,
+    encode_parts,
+    is_changed_by,
+    obstacle,
+)
+
+T = TypeVar("T")
+
+_NO_OPTIONS: Final[Mapping[str, Any]] = {}
+
+
+class Pause:
+    """Returns from a step's method to the transaction, to wait for an answer."""
+
+    __slots__ = ("outside",)
+
+    def __init__(self, outside: Callable[[], Awaitable[Any]] | None = None) -> None:
+        self.outside: Final = outside
+        """A call that goes to the cluster by itself; None: the answer comes with the transaction's."""
+
+    def __await__(self) -> Generator[Pause, Any, Any]:
+        return (yield self)
+
+
+_FOR_ALL: Final = Pause()
+
+
+class RunningStep:
+    """A step whose method has begun. Implements ``gathering.GatheredStep``."""
+
+    __slots__ = (
+        "_arguments", "_coroutine", "_failure", "_gathering", "_index", "_method", "_options", "_owner",
+        "_port", "asked", "error", "has_more", "is_overtaken", "part", "ref", "result",
+    )
+
+    def __init__(self, port: ClientPort, gathering: Gathering, index: int, given: Any) -> None:
+        """``given``: a step, or the tuple for one. Raises TypeError or ValueError."""
+        self._port: Final = port
+        self._gathering: Final = gathering
+        self._index: Final = index
+        owner = getattr(given[0], "__self__", None) if type(given) is tuple and given else None
+        self._options = _NO_OPTIONS
+        if owner is not None and callable(given[0]):
+            self._owner, self._method, self._arguments = owner, given[0], given[1:]
+        else:
+            step = to_step(given)
+            self._owner, self._method, self._arguments = step.owner, step.method, step.arguments
+            self._options = step.options
+        theirs = getattr(getattr(self._owner, "_port", None), "gathering", None)
+        if not isinstance(theirs, Gathering):
+            raise self.refusal("it is no method of a handle, a task or a grant, in the style of this client")
+        if theirs is not gathering:
+            raise self.refusal("it belongs to another client")
+        ref = getattr(self._owner, "_ref", None)
+        if ref is None:
+            raise self.refusal("it concerns several locks: give a step for each")
+        self.ref: Final[Reference] = ref
+        if OPERATIONS[self.ref.type].has_class:
+            raise self.refusal(RUNS_A_CLASS)
+        self._coroutine: Coroutine[Any, Any, Any] | None = None
+        self._failure: Exception | None = None
+        """Why the transaction has not taken effect, once that is known."""
+        self.asked: Pause | None = None
+        """What the method waits for; None before it has begun, and when it has ended."""
+        self.part: Part | None = None
+        """Its call in the transaction."""
+        self.has_more = False
+        """Whether it has said that its query will be followed by others."""
+        self.is_overtaken = False
+        """Whether it is a read of a primitive that a later step changes."""
+        self.result: Any = None
+        self.error: Exception | None = None
+
+    @property
+    def _step(self) -> Step[Any]:
+        return Step(self._owner, self._method, self._arguments, self._options)
+
+    # --- For the method -------------------------------------------------------------------------------
+
+    def command(
+        self, ref: Reference, op: int, args: list[Any], body: bytes, grants: bool
+    ) -> Awaitable[Answer]:
+        if self.part is not None:
+            raise self._failure or RuntimeError(f"{self._step} needs a second command, which was not sent")
+        return self._join(op, PartKind.GRANT if grants else PartKind.COMMAND, args, body)
+
+    def query(self, ref: Reference, op: int, args: list[Any], body: bytes) -> Awaitable[Any]:
+        if self.part is not None:  # The answer was too long for one page.
+            # An etcd key space reads the rest at the revision of the step.
+            if self.is_overtaken and self._failure is None and ref.type != EtcdMachine.TYPE:
+                raise self.too_large()
+            return self.outside(lambda: self._port.query(ref, op, args, body))
+        return self._join(op, PartKind.QUERY, args, body)
+
+    def outside(self, call: Callable[[], Awaitable[T]]) -> Awaitable[T]:
+        if self._failure is not None:
+            raise self._failure
+        return Pause(call)
+
+    def needs_more(self) -> None:
+        self.has_more = True
+
+    def too_large(self) -> TooLarge:
+        """The error for a read whose later pages would show what later steps have changed."""
+        return TooLarge(
+            f"{self._step} reads more than one page, and a later step changes what it reads: read less in "
+            "each step"
+        )
+
+    def refusal(self, reason: str) -> Exception:
+        return ValueError(f"{self._step} cannot be a step of a transaction: {reason}")
+
+    def unmet(self) -> NotApplied:
+        return self.not_applied("did not meet its condition")
+
+    def not_applied(self, what: str) -> NotApplied:
+        """The error for a transaction that this step has stopped."""
+        return NotApplied(f"step {self._index + 1}, {self._step}, {what}; no step took effect", self._index)
+
+    def _join(self, op: int, kind: int, args: list[Any], body: bytes) -> Pause:
+        self.part = tuple.__new__(Part, (0, self.ref.type, op, kind, args, body))
+        return _FOR_ALL
+
+    # --- For the transaction --------------------------------------------------------------------------
+
+    @property
+    def is_spread(self) -> bool:
+        """Whether its primitive has partitions, or would get some."""
+        ref = self.ref
+        return ref.partitions != 0 if ref.spread is None else bool(ref.spread)
+
+    @property
+    def outside_call(self) -> Callable[[], Awaitable[Any]] | None:
+        """The call that the method waits for, if that is no part of the transaction."""
+        return None if self.asked is None else self.asked.outside
+
+    def begin(self) -> None:
+        """Runs the method until it asks for something, or ends. Does nothing the second time."""
+        if self._coroutine is None:
+            method, arguments = self._method, self._arguments
+            coroutine = method(*arguments, **self._options) if self._options else method(*arguments)
+            if type(coroutine) is not CoroutineType:
+                raise self.refusal("it returns no single answer of the cluster")
+            self._coroutine = coroutine
+            self.go_on(None)
+
+    def go_on(self, answer: Any, error: Exception | None = None) -> None:
+        """Runs the method until it asks for something, or ends."""
+        coroutine, gathering = self._coroutine, self._gathering
+        if coroutine is None:
+            raise InvariantViolation("a step goes on before it has begun")
+        self.asked, gathering.step = None, self
+        try:
+            asked = coroutine.send(answer) if error is None else coroutine.throw(error)
+            if not isinstance(asked, Pause):
+                coroutine.close()
+                raise self.refusal("it waits for something else than its answer")
+            self.asked = asked
+        except StopIteration as end:
+            self.result = end.value
+        except Exception as raised:
+            self.error = raised
+        finally:
+            gathering.step = None
+
+    def fail(self, answer: Answer) -> NotApplied:
+        """Lets the method finish with the answer that has stopped the transaction. Returns the error."""
+        failure = self._failure = self.unmet()
+        if answer.code == Code.CONDITION:
+            self.go_on(answer)
+        else:
+            text = answer.result.decode(errors="replace") or f"refused with code {answer.code}"
+            self.go_on(None, ERRORS.get(answer.code, QuorateError)(text))
+        if self.error is not None and self.error is not failure:
+            failure = self.not_applied(f"failed: {self.error}")
+            failure.__cause__ = self.error
+        return failure
+
+    def give_up(self) -> None:
+        """Ends the method as if its request had no answer. So a grant that it releases counts as held."""
+        self._failure = OutcomeUnknown("the transaction has ended without an answer to this step")
+        while self.asked is not None:
+            self.go_on(None, self._failure)
+
+
+def running_steps(port: ClientPort, given: Sequence[Any]) -> list[RunningStep]:
+    """Raises TypeError, ValueError or TooLarge unless the steps can be one transaction."""
+    if len(given) > CALLS_MAX:
+        raise TooLarge(f"a transaction of {len(given)} steps; at most {CALLS_MAX} are allowed")
+    gathering = port.gathering
+    steps = [RunningStep(port, gathering, index, one) for index, one in enumerate(given)]
+    for running in steps[1:]:
+        if _place(running.ref) != _place(steps[0].ref):
+            raise running.refusal(
+                f"it does not lie together with {shown_name(steps[0].ref.name)}: open both by "
+                "client.together(key) or with --together KEY, with the same key and namespace"
+            )
+    return steps
+
+
+def _place(ref: Reference) -> tuple[str, str | None, str]:
+    """Equal for primitives that have the same slot in every cluster."""
+    key, name = split_name(ref.name)
+    return ref.namespace, key, name if key is None else ""
+
+
+def are_resolved(steps: list[RunningStep]) -> bool:
+    """Whether all primitives are known to exist, without partitions."""
+    return all(running.ref.primitive is not None and not running.is_spread for running in steps)
+
+
+def begin(steps: list[RunningStep]) -> RunningStep | None:
+    """Runs the methods up to their requests, one after the other. Returns one that must read something first;
+    call it again after that. Raises a method's error, and NotApplied if one says no without a request."""
+    for running in steps:
+        running.begin()
+        if running.outside_call is not None:
+            return running
+        if running.error is not None:
+            raise running.error
+        if running.asked is None and running.result is False:
+            raise running.unmet()
+    return None
+
+
+def request(steps: list[RunningStep]) -> tuple[int, bytes, bool] | None:
+    """The transaction of the steps that wait: its slot, its body, and whether it grants something. None if
+    another task has just deleted a primitive."""
+    parts: list[Part] = []
+    slot, grants = 0, False
+    for running in steps:
+        primitive, asked = running.ref.primitive, running.part
+        if primitive is None:
+            return None
+        if asked is None:
+            raise InvariantViolation("a step waits without a request")
+        part = tuple.__new__(Part, (primitive.revision, *asked[1:]))
+        reason = obstacle(OPERATIONS[part.type], part, parts)
+        if reason:
+            raise running.refusal(reason)
+        parts.append(part)
+        slot, grants = primitive.slot, grants or part.kind == PartKind.GRANT
+    for at, running in enumerate(steps):
+        running.is_overtaken = parts[at].kind == PartKind.QUERY and is_changed_by(parts[at], parts[at + 1 :])
+        if running.is_overtaken and running.has_more:
+            raise running.too_large()
+    return slot, encode_parts(parts), grants
+
+
+def finish(steps: list[RunningStep], answer: Answer) -> None:
+    """Gives each method its answer, without waiting in between: a grant must reach its caller."""
+    if answer.code != Code.OK:
+        at, code = FAILURE.unpack_from(answer.result)
+        raise steps[at].fail(Answer(code, answer.revision, answer.result[FAILURE.size :]))
+    outcomes = decode_outcomes(answer.result)
+    if len(outcomes) != len(steps):
+        raise InvariantViolation(f"{len(outcomes)} answers to {len(steps)} steps")
+    for running, outcome in zip(steps, outcomes):  # noqa: B905 - compiled code would call it through Python
+        running.go_on(tuple.__new__(Answer, (outcome.code, answer.revision, outcome.result)))
+
+
+def waiting(steps: list[RunningStep]) -> list[RunningStep]:
+    """The steps whose methods have not ended."""
+    return [running for running in steps if running.asked is not None]
+
+
+def results(steps: list[RunningStep]) -> tuple[Any, ...]:
+    """What the methods have returned or raised."""
+    return tuple([running.result if running.error is None else running.error for running in steps])
