@@ -13,6 +13,7 @@ from quorate.ops.cli.exits import UNAVAILABLE, Failure, notice
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import Client, attach
 from quorate.router.tls.certificates import CertificateError, Credentials, Tls
+from quorate.shards.system.computers import computer_of
 
 ANSWER_S: Final = 15.0
 """For a node to answer."""
@@ -58,12 +59,11 @@ async def insist(
 
 
 async def remove_member(client: Client, name: str) -> bool:
-    """Asks the cluster to remove a node, unless it does so already. Returns whether the node is gone; call
-    this again until it is. Raises Failure if the cluster refuses, for example while another node is down."""
+    """Asks the cluster to remove a pod's nodes, unless it does so already. Returns whether all are gone; call
+    this again until they are. Raises Failure if the cluster refuses, for example while another node is down.
+    """
     cluster: dict[str, Any] = await administer(client, "cluster")
-    found = next((node for node in cluster["nodes"] if node["name"] == name), None)
-    if found is None:
-        return True
-    if found["state"] != "leaving":
-        await administer(client, "member-remove", found["node"], False)
-    return False
+    found = {node["name"]: node for node in cluster["nodes"] if computer_of(node["name"]) == name}
+    if name in found and found[name]["state"] != "leaving":
+        await administer(client, "member-remove", found[name]["node"], False)  # The others leave with it.
+    return not found

@@ -12,6 +12,7 @@ from typing import Final
 
 from quorate.ops.cli.exits import Failure
 from quorate.ops.kubernetes.api import Object, path_of
+from quorate.ops.nodes.computer import PROCESSES_MAX
 from quorate.ops.nodes.database import SCHEMA, VARIABLE
 
 GROUP: Final = "quorate.internal"
@@ -166,6 +167,9 @@ class ClusterObjects:
             {"name": port, "port": PORTS[port], "targetPort": port}
             for port in self._ports if port != "health"
         )
+        for number in range(2, (self._spec.get("settings") or {}).get("processes", 1) + 1):  # For metrics.
+            port = PORTS["admin"] + number - 1
+            others.append({"name": f"admin-{number}", "port": port, "targetPort": port})
         pods = {"selector": selector(self.name)}
         headless = {**pods, "clusterIP": "None", "publishNotReadyAddresses": True}
         # Any pod may take over, so clients need all addresses. These must outlast an outage of the
@@ -187,12 +191,19 @@ class ClusterObjects:
         return self._made("networking.k8s.io/v1", "NetworkPolicy", spec={
             "podSelector": {"matchLabels": selector(self.name)}, "policyTypes": ["Ingress"],
             "ingress": [
-                {"from": nodes, "ports": [{"port": one} for one in ("client", "peer") if one in self._ports]},
-                {"from": clients, "ports": [{"port": "client"}]},
-                {"from": self._spec.get("clients") or everyone, "ports": [{"port": "client"}]},
-                {"from": self._spec.get("monitoring") or everyone, "ports": [{"port": "admin"}]},
+                {"from": nodes, "ports": self._opened("client", "peer")},
+                {"from": clients, "ports": self._opened("client")},
+                {"from": self._spec.get("clients") or everyone, "ports": self._opened("client")},
+                {"from": self._spec.get("monitoring") or everyone, "ports": self._opened("admin")},
             ],
         })
+
+    def _opened(self, *names: str) -> list[Object]:
+        """Ports of a network policy, for any number of processes: surplus ones need theirs while they leave.
+        """
+        if self._database:
+            return [{"port": one} for one in names if one in self._ports]
+        return [{"port": PORTS[one], "endPort": PORTS[one] + PROCESSES_MAX - 1} for one in names]
 
     # --- Pods -----------------------------------------------------------------------------------------------
 

@@ -28,6 +28,7 @@ def misfit(spec: Object) -> str:
         "restore": "`quorate snapshot restore --database` fills the database before the cluster starts",
         "settings.replicas": "the database keeps the only copy",
         "settings.leaders": "one process leads all groups",
+        "settings.processes": "one process does all the work",
     }
     given = {*spec, *(f"settings.{name}" for name in spec.get("settings") or ())}
     for name, reason in reasons.items():

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from quorate.shards.system.computers import computer_of
+
 
 class Seen(NamedTuple):
     """A cluster, as Kubernetes and its own nodes see it."""
@@ -18,10 +20,10 @@ class Seen(NamedTuple):
     cluster: Mapping[str, Any] | None
     """The cluster's description of itself; None if no node answers."""
 
-    def member(self, ordinal: int) -> Mapping[str, Any] | None:
-        """The node of a pod; None if the cluster does not have it."""
+    def is_up(self, pod: str) -> bool:
+        """Whether the cluster has nodes in the pod, and reaches all of them."""
         nodes: Sequence[Mapping[str, Any]] = () if self.cluster is None else self.cluster["nodes"]
-        return next((node for node in nodes if node["name"] == f"{self.name}-{ordinal}"), None)
+        return {node["connected"] for node in nodes if computer_of(node["name"]) == pod} == {True}
 
 
 class Step(NamedTuple):
@@ -56,7 +58,7 @@ def _leftover(seen: Seen) -> str:
     if seen.cluster is None or seen.pods > seen.replicas:
         return ""
     for node in seen.cluster["nodes"]:
-        name: str = node["name"]
+        name = computer_of(node["name"])
         own, _, ordinal = name.rpartition("-")
         has_pod = own != seen.name or not ordinal.isdecimal() or int(ordinal) < seen.replicas
         if not has_pod and not node["connected"]:
@@ -69,9 +71,8 @@ def _problem(seen: Seen, leaving: str | None) -> str:
     if seen.cluster is None:
         return "no node answers"
     for ordinal in range(seen.replicas):
-        node = seen.member(ordinal)
         name = f"{seen.name}-{ordinal}"
-        if name != leaving and (node is None or not node["connected"]):
+        if name != leaving and not seen.is_up(name):
             return f"{name} is not up"
     if leaving is None and seen.ready < seen.replicas:
         return f"{seen.ready} of {seen.replicas} pods are ready"

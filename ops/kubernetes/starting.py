@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import shutil
 import sys
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -21,7 +19,9 @@ from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
 from quorate.ops.kubernetes.pods import Place
 from quorate.ops.kubernetes.volume import Volume, read_volume
-from quorate.ops.nodes.config import Options, parse_address
+from quorate.ops.nodes.computer import Plan
+from quorate.ops.nodes.config import Options, merge, parse_address
+from quorate.ops.nodes.health_port import answering
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
 from quorate.shards.process.logs import log
@@ -29,6 +29,7 @@ from quorate.shards.process.logs import log
 PAUSE_S: Final = 2.0
 FOUNDED: Final = "founded"
 """The key in the config map that says that there is a cluster."""
+_PREPARING: Final = {"cluster": "the node is being prepared; its log says more"}
 
 
 class Scale(NamedTuple):
@@ -70,7 +71,9 @@ class Start:
             return {**given, "cluster": self._cluster(volume.founders)}
         if volume.has_joined:
             return given
-        async with self._answering():
+        # Kubernetes would kill a silent pod that waits for others or restores a backup, after some minutes.
+        health = None if self._options.health is None else parse_address(self._options.health, "health")
+        async with answering(health, [place.host(place.ordinal)], lambda: _PREPARING):
             return {**given, **await self._place_in_cluster(volume, backup)}
 
     async def _place_in_cluster(self, volume: Volume, backup: Path | None) -> dict[str, Any]:
@@ -93,27 +96,6 @@ class Start:
             await trio.to_thread.run_sync(self._restore, backup)
             return {}
         return {"cluster": self._cluster([place.pod(one) for one in range(self._founders)])}
-
-    @asynccontextmanager
-    async def _answering(self) -> AsyncIterator[None]:
-        """Answers health checks during the block. Kubernetes would otherwise kill a pod that waits for others
-        or restores a backup, after some minutes. Raises Failure if it cannot listen."""
-        if self._options.health is None:
-            yield
-            return
-        from quorate.shards.monitoring.http_port import HttpPort, host_names
-
-        address = parse_address(self._options.health, "health")
-        names = host_names(self._place.host(self._place.ordinal), address.host)
-        try:
-            listeners = await trio.open_tcp_listeners(address.port, host=address.host)
-        except OSError as error:
-            reason = (error.strerror or str(error)).lower()
-            raise Failure(f"cannot listen at --health {address}: {reason}") from error
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(HttpPort(None, names, only_health=True).run, listeners)
-            yield
-            nursery.cancel_scope.cancel()
 
     def _cluster(self, names: Any) -> dict[str, str]:
         ordinals = {name: int(name.rpartition("-")[2]) for name in names}
@@ -185,9 +167,6 @@ class Start:
 
 async def run(start: Start, options: Options, backup: Path | None) -> int:
     """Starts the node and runs it until a signal. Returns the exit code. Raises Failure."""
-    from quorate.ops.nodes.config import merge, settings
-    from quorate.ops.nodes.serve import run as serve
-
-    chosen = settings(merge(Options(**await start.options(backup)), options))
+    plan = Plan(merge(Options(**await start.options(backup)), options))
     sys.stderr.flush()
-    return await serve(chosen, until_eof=False, served=start.record)
+    return await plan.run(until_eof=False, served=start.record)

@@ -1,18 +1,20 @@
-"""``quorate serve --processes``: runs several nodes on this computer, and restarts those that die.
+"""``quorate serve --processes``: runs several nodes on this computer, and restarts those that die or hang.
 
 The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
 *k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
-runs, until it has handed its replicas over; then its directory is deleted.
+runs, until it has handed its replicas over; then its directory is deleted. The port of ``--health`` exists
+once, and answers for all nodes.
 """
 
 from __future__ import annotations
 
+import faulthandler
 import math
 import os
 import shutil
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -27,11 +29,13 @@ from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
 from quorate.ops.cli.signals import end_of_input, received
 from quorate.ops.nodes.config import Address, Options, Settings, settings
 from quorate.ops.nodes.fitness import processors
+from quorate.ops.nodes.health_port import answering
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, supervise
 from quorate.router.lines import write_line
 from quorate.router.links.dialing import plain_reason
 from quorate.router.links.network import SYSTEM
+from quorate.shards.process.faults import keep_running
 from quorate.shards.process.logs import log
 from quorate.shards.system.computers import process_name
 
@@ -39,6 +43,8 @@ PROCESSES_MAX: Final = 32
 STOP_S: Final = 60.0
 """For a node to hand its leaderships over, and to close its store."""
 _LOOK_S: Final = 0.2
+_STARTING: Final = "its process to start"
+Served = Callable[[], Awaitable[None]]
 
 
 def count_of(given: int | str | None) -> int:
@@ -70,7 +76,7 @@ def is_member(directory: Path) -> bool:
 def settings_of(first: Settings, number: int, count: int) -> Settings:
     """The settings of a computer's node, counted from 1."""
     if number == 1:
-        return first
+        return replace(first, health=None)
 
     def moved(address: Address) -> Address:
         return address._replace(port=address.port + number - 1)
@@ -80,7 +86,7 @@ def settings_of(first: Settings, number: int, count: int) -> Settings:
     return replace(
         first, name=name, data=directory_of(first.data, number), listen=moved(first.listen),
         advertise=moved(first.advertise), peer=first.peer and moved(first.peer),
-        admin=first.admin and moved(first.admin), health=first.health and moved(first.health),
+        admin=first.admin and moved(first.admin), health=None,
         grpc=first.grpc and moved(first.grpc), etcd=tuple((moved(one), space) for one, space in first.etcd),
         # With the first node's address it finds its cluster after the computer has got other addresses.
         cluster={**first.cluster, name: moved(first.cluster[first.name])}, join=tuple(dict.fromkeys(members)),
@@ -95,7 +101,7 @@ def _addresses(one: Settings) -> Iterator[tuple[str, Address]]:
     yield from (("etcd", address) for address, _ in one.etcd)
 
 
-def check(first: Settings, count: int) -> None:
+def _check(first: Settings, count: int) -> None:
     """Raises Failure unless so many nodes can follow from the first one's settings."""
     if first.database is not None:
         raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
@@ -103,7 +109,7 @@ def check(first: Settings, count: int) -> None:
         raise Failure(f"--peer is missing: the {count} processes of {first.name} must reach one another")
     ranges = sorted(_addresses(first), key=lambda one: one[1].port)
     for at, (flag, address) in enumerate(ranges):
-        last = address.port + count - 1
+        last = address.port + (0 if flag == "health" else count - 1)
         needs = f"{count} processes need the ports {address.port} to {last} for --{flag}"
         if last > 65535:
             raise Failure(f"{needs}: choose a lower port")
@@ -113,50 +119,73 @@ def check(first: Settings, count: int) -> None:
                 raise Failure(f"{needs}, but --{other} has {following.port}: choose ports further apart")
 
 
-async def run(options: Options, first: Settings, count: int, *, until_eof: bool) -> int:
-    """Runs the nodes until a signal, or until the cluster has removed them. ``options``: those that ``first``
-    is made of. Returns the exit code. Raises Failure."""
-    numbers = sorted({*range(1, count + 1), *further_numbers(first.data)})
-    for number in numbers:
-        for flag, address in _addresses(settings_of(first, number, count)):
-            try:
-                for listener in await SYSTEM.listen(*address):
-                    await listener.aclose()
-            except OSError as error:
-                raise Failure(
-                    f"process {number} cannot listen at {address}: {plain_reason(error)}; choose another "
-                    f"port with --{flag}"
-                ) from None
-    computer = _Computer(options, first, count, numbers)
-    async with trio.open_nursery() as nursery:
-        computer.scope = nursery.cancel_scope
-        nursery.start_soon(computer.until_signal)
-        if until_eof:
-            nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
-        nursery.start_soon(computer.run)
-    await computer.manager.tell(status="stopped")
-    return computer.code
+class Plan:
+    """The nodes that options ask for: one in this process, or several in processes of their own."""
+
+    def __init__(self, options: Options) -> None:
+        """Raises Failure."""
+        self.count: Final = count_of(options.processes)
+        self.options: Final = msgspec.structs.replace(options, processes=None)
+        self.first: Final = settings(self.options)
+        further = [] if self.first.database else further_numbers(self.first.data)
+        self.numbers: Final = sorted({*range(1, self.count + 1), *further})
+        if len(self.numbers) > 1:
+            _check(self.first, self.numbers[-1])
+
+    async def run(self, *, until_eof: bool, served: Served | None = None) -> int:
+        """Runs the nodes until a signal, or until the cluster has removed them. ``served`` runs beside them
+        from when the first one serves. Returns the exit code. Raises Failure."""
+        first = self.first
+        if len(self.numbers) == 1:
+            from quorate.ops.nodes import serve  # loads the store, which no other command needs
+
+            return await serve.run(first, until_eof=until_eof, served=served)
+        await self._try_ports()
+        computer = _Computer(self, served)
+        hosts = first.name, first.advertise.host, first.cluster[first.name].host
+        async with answering(first.health, hosts, computer.problems), trio.open_nursery() as nursery:
+            computer.scope = nursery.cancel_scope
+            nursery.start_soon(computer.until_signal)
+            if until_eof:
+                nursery.start_soon(end_of_input, nursery.cancel_scope.cancel)
+            nursery.start_soon(computer.run)
+        await computer.manager.tell(status="stopped")
+        return computer.code
+
+    async def _try_ports(self) -> None:
+        for number in self.numbers:
+            for flag, address in _addresses(settings_of(self.first, number, self.count)):
+                try:
+                    for listener in await SYSTEM.listen(*address):
+                        await listener.aclose()
+                except OSError as error:
+                    raise Failure(
+                        f"process {number} cannot listen at {address}: {plain_reason(error)}; choose another "
+                        f"port with --{flag}"
+                    ) from None
 
 
 class _Computer:
     """The processes of this computer."""
 
-    def __init__(self, options: Options, first: Settings, count: int, numbers: list[int]) -> None:
+    def __init__(self, plan: Plan, served: Served | None) -> None:
+        first, numbers = plan.first, plan.numbers
         self._first: Final = first
-        self._count: Final = count
+        self._count: Final = plan.count
         self._numbers: Final = numbers
-        self._order: Final = msgspec.json.encode(options).decode()
+        self._served: Final = served
+        self._order: Final = msgspec.json.encode(plan.options).decode()
         self.manager: Final = ServiceManager()
         os.environ.pop("NOTIFY_SOCKET", None)  # Only this process speaks for the service.
         self._send, self._events = trio.open_memory_channel[Event](math.inf)
         self._is_member: Final = trio.Event()
         """Set once the first node serves. It has made ``DIR`` then, and the cluster has not replaced it."""
         self._ready: Final = trio.Event()
-        self._awaited: Final = {
-            process_name(first.name, number) for number in numbers
+        self._waits: Final = {
+            process_name(first.name, number): _STARTING for number in numbers
             if number == 1 or is_member(directory_of(first.data, number))
         }
-        """The nodes that do not serve. New ones join in the background, and count from then on."""
+        """What each node lacks to serve. New ones join in the background, and count from then on."""
         self.scope = trio.CancelScope()
         self.code = DONE
 
@@ -169,6 +198,7 @@ class _Computer:
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._follow)
+            nursery.start_soon(self._beside)
             nursery.start_soon(self.manager.report, self._ready, self._waits_for, self._serving)
             for number in self._numbers[1:]:
                 nursery.start_soon(self._run_further, number)
@@ -180,6 +210,11 @@ class _Computer:
             # systemd would count an end before READY as a failure, and start the computer again.
             await self.manager.tell("READY=1")
             self.scope.cancel()
+
+    async def _beside(self) -> None:
+        await self._is_member.wait()
+        if self._served is not None:
+            await keep_running("the work beside the nodes", self._served)
 
     async def _run_further(self, number: int) -> None:
         directory = directory_of(self._first.data, number)
@@ -198,32 +233,49 @@ class _Computer:
         """Runs a node until the cluster has removed it."""
         command = sys.executable, "-P", "-m", __name__, f"{number}", f"{self._count}", self._order
         removed = directory_of(self._first.data, number) / "removed"
-        service = Service(process_name(self._first.name, number), command, removed, STOP_S)
+        name = process_name(self._first.name, number)
+        service = Service(name, command, removed, STOP_S, partial(self._told, name))
         await supervise(service, self._send, restart=True)
+
+    def _told(self, name: str, waits_for: str) -> None:
+        if name in self._waits:
+            self._waits[name] = waits_for
+            self._check_ready()
 
     async def _follow(self) -> None:
         async for event in self._events:
             is_first = event.name == self._first.name
-            if isinstance(event, Ended) and event.pause_s is not None:
-                if is_first and event.code > 0 and not self._is_member.is_set():
-                    self.code = event.code  # It cannot start, and has said why.
-                    self.scope.cancel()
-                    return
-                log.warning("a process has ended, and starts again", node=event.name, code=event.code)
-                if event.was_ready:
-                    self._awaited.add(event.name)
-            elif isinstance(event, Ready | Ended):
-                self._awaited.discard(event.name)
-                if is_first and isinstance(event, Ready):
+            if isinstance(event, Ready):
+                self._waits[event.name] = ""
+                if is_first:
                     self._is_member.set()
-            else:
+            elif not isinstance(event, Ended):
                 log.info("a process has started", node=event.name, pid=event.pid)
-            if self._is_member.is_set() and not self._awaited and not self._ready.is_set():
-                write_line(sys.stdout, f"ready: {self._first.advertise}")
-                self._ready.set()
+            elif event.pause_s is None:
+                self._waits.pop(event.name, None)
+            elif is_first and event.code > 0 and not self._is_member.is_set():
+                self.code = event.code  # It cannot start, and has said why.
+                self.scope.cancel()
+                return
+            else:
+                log.warning("a process has ended, and starts again", node=event.name, code=event.code)
+                if event.name in self._waits:
+                    self._waits[event.name] = _STARTING
+            self._check_ready()
+
+    def _check_ready(self) -> None:
+        if self._is_member.is_set() and not self._ready.is_set() and not any(self._waits.values()):
+            write_line(sys.stdout, f"ready: {self._first.advertise}")
+            self._ready.set()
+
+    def problems(self) -> dict[str, str]:
+        """The conditions for the computer to be ready, each with what is wrong."""
+        found = {name: what and f"it waits for {what}" for name, what in self._waits.items()}
+        is_stopping = self.scope.cancel_called or self._first.name not in found
+        return {**found, "stopping": "the computer is about to stop" if is_stopping else ""}
 
     def _waits_for(self) -> str:
-        return ", ".join(sorted(self._awaited))
+        return "; ".join(f"{what} ({name})" for name, what in self._waits.items() if what)
 
     def _serving(self) -> str:
         return f"serving clients at {self._first.advertise} and the following ports"
@@ -237,7 +289,8 @@ def _main(number: int, count: int, order: str) -> int:
         chosen = settings_of(settings(msgspec.json.decode(order, type=Options)), number, count)
         logs.configure(chosen.log_level)
         structlog.contextvars.bind_contextvars(process=chosen.name)  # All write to one log.
-        return trio.run(partial(serve.run, chosen, until_eof=True))
+        faulthandler.enable()  # For a node that is ended since it hangs.
+        return trio.run(partial(serve.run, chosen, until_eof=True, is_watched=True))
     except BaseException as error:  # Nothing above would report it to the user.
         return report(error)
 

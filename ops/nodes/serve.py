@@ -17,6 +17,7 @@ from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, leaf, notice
 from quorate.ops.cli.signals import end_of_input, received
 from quorate.ops.nodes.config import Settings
 from quorate.ops.nodes.notify import ServiceManager
+from quorate.ops.nodes.supervisor import BEAT_S
 from quorate.router.lines import write_line
 from quorate.shards.monitoring.measured import OnDatabase
 from quorate.shards.node.node import RunningNode, run_node
@@ -54,10 +55,12 @@ def node_config(settings: Settings) -> NodeConfig:
 
 
 async def run(
-    settings: Settings, *, until_eof: bool, served: Callable[[], Awaitable[None]] | None = None
+    settings: Settings, *, until_eof: bool, served: Callable[[], Awaitable[None]] | None = None,
+    is_watched: bool = False,
 ) -> int:
     """Runs the node until a signal, or with ``until_eof`` until standard input ends. Returns the exit code.
-    ``served`` runs beside the node from when it serves. Raises Failure if the node cannot start or fails."""
+    ``served`` runs beside the node from when it serves. ``is_watched``: a supervisor reads standard output.
+    Raises Failure if the node cannot start or fails."""
     ended: list[int] = []
     manager = ServiceManager()
     if settings.machines:
@@ -72,6 +75,8 @@ async def run(
                 await manager.tell(status=f"opening {settings.data}")
                 running = await nursery.start(run_node, node_config(settings))
                 nursery.start_soon(beside, running)
+                if is_watched:
+                    nursery.start_soon(_beat, running)
                 ready, waits_for = running.ready, running.waits_for
                 serving = partial(_serving, settings, None)
             else:
@@ -113,6 +118,12 @@ async def _beside(
             schedule = Schedule(settings.backup, running.name, running.address, running.cluster, settings.tls)
             running.cluster.saves_backups = True
             nursery.start_soon(keep_running, "the scheduled backup", schedule.run)
+
+
+async def _beat(running: RunningNode) -> None:
+    while True:
+        write_line(sys.stdout, f"waits: {running.waits_for()}")
+        await trio.sleep(BEAT_S)
 
 
 async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event) -> None:

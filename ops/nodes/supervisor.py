@@ -3,17 +3,23 @@
 A child reports that it serves with a line that begins with ``ready:`` on standard output. Its standard input
 is an empty pipe that closes when this process ends, even by KILL, so that ``serve --until-eof`` never
 outlives it.
+
+A child may also repeat a line ``waits:``, followed by what it lacks to serve. From the first such line on, a
+child that falls silent counts as hanging, and is ended.
 """
 
 from __future__ import annotations
 
+import signal
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import trio
+
+from quorate.shards.process.logs import log
 
 PAUSE_S: Final = 2.0
 """Time from the end of a process to its restart."""
@@ -22,6 +28,13 @@ PAUSE_MAX_S: Final = 4.0
 disk serves soon after there is space again."""
 GRACE_S: Final = 5.0
 """Time from TERM to KILL."""
+BEAT_S: Final = 0.5
+"""Time between two lines ``waits:``."""
+SILENT_BEATS: Final = 4
+"""A child that misses so many does not serve."""
+HANGING_BEATS: Final = 120
+"""One that misses so many is ended."""
+SILENT: Final = "its event loop, which stands still"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +46,9 @@ class Service:
     finished: Path | None = None
     """If this file exists when the process ends, it is not restarted."""
     grace_s: float = GRACE_S
+    waits: Callable[[str], object] | None = None
+    """Given to watch the child. It is told what the child waits for; nothing if it serves."""
+    hanging_beats: int = HANGING_BEATS
 
 
 class Started(NamedTuple):
@@ -80,7 +96,7 @@ async def supervise(
         was_ready = False
         try:
             await events.send(Started(service.name, process.pid))
-            was_ready = await _until_silent(process, service.name, events)
+            was_ready = await _Output(process, service, events).read()
             code = await process.wait()
         finally:
             await stop(process, grace_s=service.grace_s)
@@ -93,19 +109,48 @@ async def supervise(
         await trio.sleep(pause)
 
 
-async def _until_silent(process: trio.Process, name: str, events: trio.MemorySendChannel[Event]) -> bool:
-    """Reads standard output to its end. Returns whether there was a ``ready:`` line."""
-    if process.stdout is None:
-        return False
-    ready, line = False, b""
-    async for chunk in process.stdout:
-        if ready:
-            continue
-        *lines, line = (line + chunk)[-65536:].split(b"\n")
-        if any(one.startswith(b"ready:") for one in lines):
-            ready = True
-            await events.send(Ready(name, process.pid))
-    return ready
+class _Output:
+    """The standard output of a child."""
+
+    def __init__(
+        self, process: trio.Process, service: Service, events: trio.MemorySendChannel[Event]
+    ) -> None:
+        self._process: Final = process
+        self._service: Final = service
+        self._events: Final = events
+        self._missed = 0
+        """Beats since the last line. Unlike seconds, they do not pass while the whole computer is paused."""
+
+    async def read(self) -> bool:
+        """Reads to the end. Returns whether there was a ``ready:`` line."""
+        ready, is_watched, rest, waits = False, False, b"", self._service.waits
+        assert self._process.stdout is not None
+        async with trio.open_nursery() as nursery:
+            async for chunk in self._process.stdout:
+                *lines, rest = (rest + chunk)[-65536:].split(b"\n")
+                for line in lines:
+                    if line.startswith(b"ready:") and not ready:
+                        ready = True
+                        await self._events.send(Ready(self._service.name, self._process.pid))
+                    elif line.startswith(b"waits:") and waits is not None:
+                        self._missed = 0
+                        waits(line.removeprefix(b"waits:").decode(errors="replace").strip())
+                        if not is_watched:
+                            is_watched = True
+                            nursery.start_soon(self._watch, waits)
+            nursery.cancel_scope.cancel()
+        return ready
+
+    async def _watch(self, waits: Callable[[str], object]) -> None:
+        while self._missed < self._service.hanging_beats:
+            await trio.sleep(BEAT_S)
+            self._missed += 1
+            if self._missed == SILENT_BEATS:
+                waits(SILENT)
+        log.warning("a process hangs, and is ended", node=self._service.name, pid=self._process.pid)
+        self._process.send_signal(signal.SIGABRT)  # Python then writes its call stacks to the log.
+        await trio.sleep(BEAT_S)
+        self._process.kill()
 
 
 async def stop(process: trio.Process, *, grace_s: float = GRACE_S) -> None:

@@ -134,8 +134,8 @@ class Service:
             while not ping.close:
                 if not (trouble := self._place.trouble()):
                     sound_s = trio.current_time()
-                elif trio.current_time() - sound_s >= timeout_s:  # Its leases have run out anyway.
-                    raise Unavailable(trouble)
+                elif trio.current_time() - sound_s >= session.client.driver.core.settings.timeout_ms / 1000:
+                    raise Unavailable(trouble)  # Its leases have run out anyway.
                 session.ping(ping.clock, ping.held)
                 if (data := await exchange.receive()) is None:
                     return

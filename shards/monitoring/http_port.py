@@ -29,7 +29,7 @@ from quorate.router.tls.x509 import Certificate
 from quorate.shards.monitoring.dashboard.console import Console
 from quorate.shards.monitoring.dashboard.pages import Pages
 from quorate.shards.monitoring.dashboard.permission import USER, Permission
-from quorate.shards.monitoring.health import checks, describe, is_ready, standby_checks, standby_text
+from quorate.shards.monitoring.health import Check, checks, describe, is_ready, standby_checks, standby_text
 from quorate.shards.monitoring.measured import MeasuredNode, OnDatabase
 from quorate.shards.monitoring.metrics import exposition, standby_exposition
 from quorate.shards.process.faults import Contained, keep_running
@@ -60,15 +60,16 @@ class HttpPort:
     def __init__(
         self, node: MeasuredNode | None, hosts: Sequence[str], credentials: Credentials | None = None, *,
         only_health: bool = False, dashboard: tuple[Console, Permission] | None = None,
-        standby: OnDatabase | None = None,
+        standby: OnDatabase | None = None, conditions: Callable[[], Sequence[Check]] | None = None,
     ) -> None:
         """``node``: None while it does not exist yet; then only health checks can be answered. ``hosts``: the
         names of this computer. Requests for other names are refused, so that no web page can
         have a browser ask here. Numeric addresses always work. ``credentials``: given to serve HTTPS, to
         clients with a certificate. ``only_health``: has no page but the two health checks. ``dashboard``:
         given to serve that, too. ``standby``: given instead of ``node`` by a process that may take over. It
-        has metrics, and says at ``/`` what it waits for."""
+        has metrics, and says at ``/`` what it waits for. ``conditions``: given instead of both."""
         self._standby: Final = standby
+        self._conditions: Final = conditions
         self._node: Final = node
         self._credentials: Final = credentials
         self._config: Final = Config()
@@ -181,12 +182,13 @@ class HttpPort:
         return _plain("ok\n")
 
     async def _ready(self, request: Request) -> Response:
-        if self._node is not None:
-            found = checks(self._node.engine)
+        if self._conditions is not None:
+            found = self._conditions()
         elif self._standby is not None:
             found = standby_checks(self._standby)
         else:
-            return _plain("[-] cluster: the node is being prepared; its log says more\nnot ready\n", 503)
+            assert self._node is not None
+            found = checks(self._node.engine)
         text = describe(found, verbose="verbose" in request.query_params)
         return _plain(text, 200 if is_ready(found) else 503)
 

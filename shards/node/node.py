@@ -52,7 +52,7 @@ from quorate.shards.peers.founding import (
 from quorate.shards.peers.handshake import PEER_VERSION, Hello, Purpose
 from quorate.shards.peers.joining import ask_to_join
 from quorate.shards.peers.membership import Admission, JoinRequest, decode_admission, encode_admission
-from quorate.shards.peers.mux import Mux, MuxTiming
+from quorate.shards.peers.mux import Mux, MuxTiming, is_wildcard
 from quorate.shards.peers.peers import Peers
 from quorate.shards.ports.effects import TracedCall
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
@@ -387,8 +387,7 @@ def _dashboard(config: NodeConfig) -> str | None:
     if config.admin is None:
         return None
     host, port = config.admin
-    number = numeric_address(host)
-    if number is not None and number.is_unspecified:
+    if is_wildcard(host):
         host = config.advertise[0]
     scheme = "https" if _admin_needs_tls(config, config.admin) else "http"
     return f"{scheme}://{address_text((host, port))}/"
@@ -432,8 +431,7 @@ def _etcd_services(config: NodeConfig) -> dict[str, str]:
 
     found: dict[str, str] = {}
     for (host, port), namespace in config.etcd:
-        number = numeric_address(host)
-        reached = config.advertise[0] if number is not None and number.is_unspecified else host
+        reached = config.advertise[0] if is_wildcard(host) else host
         found[service_name(namespace)] = address_text((reached, port))
     return found
 

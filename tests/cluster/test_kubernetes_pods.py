@@ -13,7 +13,7 @@ from quorate.ops.nodes.issuing import create_ca, create_node
 from tests.helpers.devprocess import quorate
 from tests.helpers.fake_kubernetes import FakeKubernetes
 from tests.helpers.fake_pods import Pods, path
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("kubernetes")]
 
@@ -72,6 +72,28 @@ def grow_and_shrink(pods: Pods) -> None:
     pods.wait_until_ready(4)
     assert sorted(members(pods)) == [(f"q-{ordinal}", "active") for ordinal in range(4)]
     assert quorate("map", "get", "users", "alice", url=pods.url).stdout == "1\n"
+
+
+def test_the_processes_of_a_pod_join_return_and_leave_together(api: FakeKubernetes, tmp_path: Path) -> None:
+    def wait_for(count: int) -> None:
+        pods.wait_until_ready(count)
+        wanted = [(f"q-{ordinal}{more}", "active") for ordinal in range(count) for more in ("", "+2")]
+        wait_until(lambda: sorted(members(pods)) == wanted, state=lambda: members(pods))
+
+    pods = Pods(api, "q", tmp_path)
+    pods.processes = 2
+    with pods.followed():
+        scale(pods, 3)
+        wait_for(3)
+        assert quorate("map", "put", "users", "alice", "1", url=pods.url).returncode == 0
+        scale(pods, 4)
+        wait_for(4)
+        pods.lose_volume(3)
+        wait_for(4)
+        scale(pods, 3)
+        pods.wait_until_ready(3)
+        assert [name for name, _ in members(pods) if name.startswith("q-3")] == []
+        assert quorate("map", "get", "users", "alice", url=pods.url).stdout == "1\n"
 
 
 def test_a_cluster_begins_with_the_backup_of_another_one(api: FakeKubernetes, tmp_path: Path) -> None:

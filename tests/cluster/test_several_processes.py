@@ -6,6 +6,8 @@ import re
 import shutil
 import signal
 from contextlib import ExitStack, contextmanager
+from urllib.error import HTTPError
+from urllib.request import urlopen
 
 import pytest
 
@@ -27,7 +29,7 @@ class Computers:
     """Computers ``n1``, ``n2``, … on loopback."""
 
     def __init__(self, folder, founders):
-        self.folder, self.founders, self.port, self.running = folder, founders, free_port(3 * ROOM), {}
+        self.folder, self.founders, self.port, self.running = folder, founders, free_port(3 * ROOM + 1), {}
         self.url = "quorate://" + ",".join(self.address(number) for number in range(1, founders + 1))
 
     def address(self, number, offset=0):
@@ -40,6 +42,7 @@ class Computers:
         self.running[number] = NodeProcess([
             "--name", name, "--data", str(self.folder / name), "--listen", self.address(number),
             "--peer", self.address(number, 100), *entry, "--groups", "6", "--processes", str(processes),
+            *(["--health", self.address(4)] if number == 1 else []),
         ], self.folder / f"n{number}.log", log_level="info")
         return self.running[number]
 
@@ -47,6 +50,15 @@ class Computers:
         """The latest process of each of a computer's nodes."""
         started = re.findall(r'"node": "(\S+)", "pid": (\d+)', self.said(number))
         return {name: int(pid) for name, pid in started}
+
+    def readiness(self):
+        """What the first computer answers."""
+        try:
+            with urlopen(f"http://{self.address(4)}/readyz", timeout=GUARD_S) as answer:
+                return answer.read().decode()
+        except HTTPError as refusal:
+            with refusal:
+                return refusal.read().decode()
 
     def said(self, number):
         return self.running[number].said()
@@ -97,7 +109,9 @@ def test_a_computer_restarts_a_dead_process_and_can_change_their_number(tmp_path
         assert computers.add_to_all() == 1
         computers.wait_for(even([1], 2))
         os.kill(computers.pids(1)["n1+2"], signal.SIGKILL)
+        wait_until(lambda: computers.readiness().startswith("[-] n1+2: it waits for"))
         assert computers.add_to_all() == 2
+        wait_until(lambda: computers.readiness() == "ok\n")
         refused = computers.run("member", "remove", "n1+2")
         assert (refused.returncode, "fewer --processes" in refused.stderr) == (1, True)
 
@@ -116,6 +130,7 @@ def test_a_cluster_outlasts_each_whole_computer_and_replaces_and_removes_one(tmp
         for number in (1, 2):
             computers.kill(number)
             assert computers.add_to_all() == number
+            assert f"- n{number} is not responding." in computers.run("status").stdout
             computers.start(number, 2).wait_until_ready()
 
         computers.kill(3)

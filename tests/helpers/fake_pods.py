@@ -29,6 +29,16 @@ def path(plural: str, name: str, api: str = "apis/apps/v1") -> str:
     return f"/{api}/namespaces/{NAMESPACE}/{plural}/{name}"
 
 
+def _kill(process: subprocess.Popen[bytes]) -> None:
+    """Kills a pod's first process and its children, as the end of a container does."""
+    if process.poll() is None:
+        process.send_signal(signal.SIGSTOP)  # It must neither start nor collect a child meanwhile.
+        for child in Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split():
+            os.kill(int(child), signal.SIGKILL)
+        process.kill()
+    process.wait()
+
+
 class Pods:
     """The pods of one stateful set. Each has a loopback address and a folder of its own."""
 
@@ -40,6 +50,7 @@ class Pods:
         """More of them for each node."""
         self.certificates: Path | None = None
         """The folder with ca.crt, pod.crt and pod.key, if the nodes use TLS."""
+        self.processes = 1
         number = os.getpid()
         self.hosts = f"127.{number % 250 + 2}.{number // 250 % 250 + 1}.1{{ordinal}}"
         self.running: dict[int, subprocess.Popen[bytes]] = {}
@@ -70,7 +81,7 @@ class Pods:
         host = self.host(ordinal)
         lines = [
             f'listen = "{host}:7400"', f'peer = "{host}:7500"', f'health = "{host}:7700"', "groups = 2",
-            'log-level = "warning"',
+            'log-level = "warning"', f"processes = {self.processes}",
         ]
         if self.certificates is not None:
             lines += [f'tls-{name} = "{self.certificates / one}"' for name, one in CERTIFICATES.items()]
@@ -86,8 +97,7 @@ class Pods:
     def lose_volume(self, ordinal: int) -> None:
         """Kills a pod's process and removes its volume. Only then does the kubelet start it again."""
         with self._lock:
-            self.running[ordinal].kill()
-            self.running[ordinal].wait()
+            _kill(self.running[ordinal])
             shutil.rmtree(self.volume(ordinal))
 
     def is_ready(self, ordinal: int) -> bool:
@@ -116,9 +126,7 @@ class Pods:
             self._ended.set()
             thread.join()
             for process in list(self.running.values()):
-                process.send_signal(signal.SIGKILL)
-            for process in list(self.running.values()):
-                process.wait()
+                _kill(process)
             for leaving in list(self.leaving.values()):
                 leaving.join()
 

@@ -7,8 +7,6 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
-from msgspec.structs import replace
-
 from quorate.ops.cli import logs
 from quorate.ops.cli.arguments import Directory, Flag, HostPort, Whole
 from quorate.ops.cli.exits import Failure, UsageError
@@ -22,7 +20,6 @@ from quorate.ops.nodes.config import (
     as_flags,
     etcd_settings,
     merge,
-    settings,
     with_environment,
 )
 from quorate.ops.nodes.config_file import read_file
@@ -189,27 +186,18 @@ async def serve(
         database=database, database_schema=database_schema, database_failover=database_failover,
         takeover=takeover, processes=processes,
     )
-    from quorate.ops.nodes import computer
+    from quorate.ops.nodes.computer import Plan
 
     try:
         file = None if config is None else read_file(config, with_data=data is None)
-        options = with_environment(merge(flags, file))
-        count, options = computer.count_of(options.processes), replace(options, processes=None)
-        chosen = settings(options)
-        most = max([count, *([] if chosen.database else computer.further_numbers(chosen.data))])
-        if most > 1:
-            computer.check(chosen, most)
+        plan = Plan(with_environment(merge(flags, file)))
     except Failure as error:
         # A service manager must not try the same file again.
         if config is None or "NOTIFY_SOCKET" in os.environ:
             raise UsageError(str(error)) from None
         raise
-    logs.configure(chosen.log_level)
-    if most > 1:
-        return await computer.run(options, chosen, count, until_eof=until_eof)
-    from quorate.ops.nodes.serve import run  # loads the store, which no other command needs
-
-    return await run(chosen, until_eof=until_eof)
+    logs.configure(plan.first.log_level)
+    return await plan.run(until_eof=until_eof)
 
 
 async def dev(

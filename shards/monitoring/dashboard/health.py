@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.shards.monitoring.dashboard.blocking import LASTING_S
 from quorate.shards.monitoring.dashboard.releases import older_nodes, process_levels
+from quorate.shards.system.computers import computer_of
 
 GROUPS_NAMED_MAX: Final = 6
 CAUSES_MAX: Final = 3
@@ -86,7 +87,7 @@ def reasons(
     found += _about_settings(settings, "nodes" if database is None else "processes")
     found += _about_slow(slow, _SLOW_PARTS if database is None else _SLOW_PARTS_ON_DATABASE)
     order = ("bad", "warning", "info")
-    return sorted(found, key=lambda reason: order.index(reason.weight))
+    return sorted(dict.fromkeys(found), key=lambda reason: order.index(reason.weight))
 
 
 def _about_database(database: Mapping[str, Any]) -> list[Reason]:
@@ -146,8 +147,9 @@ def _about_nodes(
 ) -> list[Reason]:
     found = []
     voters = [node for node in nodes if node["state"] in ("active", "leaving")]
-    absent = [node for node in voters if not node["up"]]
-    if len(voters) > 2 and 2 * len(absent) >= len(voters):
+    computers = {computer_of(node["name"]) for node in voters}
+    absent = computers - {computer_of(node["name"]) for node in voters if node["up"]}
+    if len(computers) > 2 and 2 * len(absent) >= len(computers):
         found.append(Reason(
             "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
             "It may be cut off from a healthy majority: check another node too.", "nodes",
@@ -155,16 +157,17 @@ def _about_nodes(
     if away and is_on_database:
         found.append(Reason("warning", f"{_join(away)} is not responding.", "It may be overloaded.", "nodes"))
     elif away:
-        is_one = len(away) == 1
+        named = _by_computer(away, nodes)
+        is_one, kind = len(named) == 1, "node" if len(named) == len(away) else "computer"
         known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
-        causes = [known[name] for name in away if name in known][:CAUSES_MAX]
+        causes = [known[name] for name in named if name in known][:CAUSES_MAX]
         found.append(Reason(
-            "warning", f"{_join(away)} {'is' if is_one else 'are'} not responding.",
+            "warning", f"{_join(named)} {'is' if is_one else 'are'} not responding.",
             "".join(f"{why[0].upper()}{why[1:]}. " for why in causes) +
-            f"Groups with replicas on {'this node' if is_one else 'these nodes'} have fewer copies. "
+            f"Groups with replicas on {f'this {kind}' if is_one else f'these {kind}s'} have fewer copies. "
             f"Restart or replace {'it' if is_one else 'them'}.", "nodes",
         ))
-    older = [node["name"] for node in nodes if node.get("is_older")]
+    older = _by_computer([node["name"] for node in nodes if node.get("is_older")], nodes)
     if older:
         found.append(Reason(
             "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
@@ -173,9 +176,10 @@ def _about_nodes(
     up = {node["name"] for node in nodes if node["up"]}
     pairs: set[frozenset[str]] = set()
     for node in nodes:
+        computer = computer_of(node["name"])
         for peer, why in node.get("unreachable", {}).items():
-            pair = frozenset((node["name"], peer))
-            if pair <= up and pair not in pairs:  # Both may tell.
+            pair = frozenset((computer, computer_of(peer)))
+            if {node["name"], peer} <= up and pair not in pairs:  # Both may tell.
                 pairs.add(pair)
                 found.append(Reason(
                     "warning", f"{node['name']} and {peer} are both up but cannot reach each other.",
@@ -184,7 +188,7 @@ def _about_nodes(
         for name, problem in node["problems"]:
             if name == "disk":
                 found.append(Reason(
-                    "warning", f"The disk of {node['name']} is full.",
+                    "warning", f"The disk of {computer} is full.",
                     "The node rejects new data until space is freed; reads still work.", "nodes",
                 ))
             elif name != "groups":  # Those are listed with the groups.
@@ -196,7 +200,7 @@ def _about_nodes(
         if disk and not is_full and disk["free_bytes"] < DISK_FREE_MIN * disk["size_bytes"]:
             share = 100 * disk["free_bytes"] / disk["size_bytes"]
             found.append(Reason(
-                "warning", f"The disk of {node['name']} has only {share:.0f} % free.",
+                "warning", f"The disk of {computer} has only {share:.0f} % free.",
                 "A node whose disk is full rejects new data.", "nodes",
             ))
         if node["connections"] and node["connections"] > CONNECTIONS_MAX * node["connections_max"]:
@@ -244,9 +248,9 @@ def _about_changes(cluster: Mapping[str, Any], is_on_database: bool) -> list[Rea
         found.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
     elif cluster["balancing"] or cluster["slots_left"] or cluster["changing_groups"]:
         found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
-    for node in cluster["nodes"]:
-        if node["state"] == "leaving":
-            found.append(Reason("info", f"{node['name']} is being removed.", "", "nodes"))
+    leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
+    for name in _by_computer(leaving, cluster["nodes"]):
+        found.append(Reason("info", f"{name} is being removed.", "", "nodes"))
     return found
 
 
@@ -260,10 +264,10 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
             ) for node in cluster["nodes"]
             if node["state"] == "lost" and node["replicas"] and not node["connected"]
         ]
-    active = [node for node in cluster["nodes"] if node["state"] == "active"]
+    active = {computer_of(node["name"]) for node in cluster["nodes"] if node["state"] == "active"}
     if len(active) >= cluster["replicas"]:
         return []
-    lost = [node for node in cluster["nodes"] if node["state"] == "lost" and node["replicas"]]
+    lost = [node["name"] for node in cluster["nodes"] if node["state"] == "lost" and node["replicas"]]
     if not lost and cluster.get("nodes_left"):  # A cluster that never had more nodes is as it was wanted.
         return [Reason(
             "warning" if len(active) == 1 else "info",
@@ -272,10 +276,10 @@ def _about_lost(cluster: Mapping[str, Any], leaderless: Sequence[int]) -> list[R
         )]
     return [
         Reason(
-            "warning", f"{node['name']} is lost, and no node has taken its place.",
+            "warning", f"{name} is lost, and no node has taken its place.",
             "Groups with replicas on this node have fewer copies. "
-            f"`quorate member replace {node['name']}` prints the command that starts a new one.", "nodes",
-        ) for node in lost
+            f"`quorate member replace {name}` prints the command that starts a new one.", "nodes",
+        ) for name in dict.fromkeys(map(computer_of, lost))
     ]
 
 
@@ -322,6 +326,12 @@ def _about_slow(slow: Iterable[Mapping[str, Any]], parts: Mapping[str, tuple[str
                 more, "slow",
             ))
     return reasons
+
+
+def _by_computer(names: Sequence[str], nodes: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Some names of ``nodes``. If all nodes of a computer are among them, its name stands for them."""
+    partly = {computer_of(node["name"]) for node in nodes if node["name"] not in names}
+    return list(dict.fromkeys(name if computer_of(name) in partly else computer_of(name) for name in names))
 
 
 def _groups(numbers: Sequence[int]) -> str:

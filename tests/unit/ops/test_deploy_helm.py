@@ -20,7 +20,8 @@ from quorate.ops.cli.app import build
 from quorate.ops.cli.program import Command
 from quorate.ops.kubernetes.objects import VERSION, ClusterObjects, replicas_of
 from quorate.ops.kubernetes.on_database import misfit
-from quorate.ops.nodes.config import Options, settings
+from quorate.ops.nodes.computer import Plan
+from quorate.ops.nodes.config import Options
 from quorate.ops.nodes.config_file import read_file
 
 pytestmark = pytest.mark.long("kubernetes")
@@ -46,7 +47,7 @@ SETS: dict[str, Object] = {
     "restored": {**SECURED, "replicas": 1, "restore": {"claimName": "old-backup"}},
     "full": {
         **SECURED, "replicas": 5, "allowPlaintext": True,
-        "settings": {"groups": 64, "machine": ["shop.auctions"]},
+        "settings": {"groups": 64, "machine": ["shop.auctions"], "processes": 3},
         "backup": {"schedule": "0 3 * * *", "keep": 30, "className": "slow"},
         "storage": {"size": "100Gi", "className": "fast"}, "imagePullSecrets": [{"name": "registry"}],
         "nodeSelector": {"disk": "ssd"}, "tolerations": [{"key": "db", "operator": "Exists"}],
@@ -68,6 +69,7 @@ MISFITS: dict[str, Object] = {
     "restore": {"replicas": 1, "restore": {"claimName": "old-backup"}},
     "settings.replicas": {"settings": {"replicas": 3}},
     "settings.leaders": {"settings": {"leaders": "spread"}},
+    "settings.processes": {"settings": {"processes": 2}},
 }
 
 
@@ -127,7 +129,7 @@ def test_a_pod_starts_with_settings_that_a_node_accepts(name: str, tmp_path: Pat
     options = msgspec.structs.replace(
         read_file(file, with_data=False), name="shop-0", data=str(tmp_path), advertise="shop-0.nodes:7400"
     )
-    assert settings(options).health == ("0.0.0.0", 7700)
+    assert Plan(options).first.health == ("0.0.0.0", 7700)
     pod = found["StatefulSet", "shop"]["spec"]["template"]["spec"]
     [container] = pod["containers"]
     commands = [container["args"], container["lifecycle"]["preStop"]["exec"]["command"][1:]]
@@ -218,6 +220,17 @@ def test_metrics_are_read_as_the_node_serves_them(changes: bool) -> None:
     [endpoint] = monitor["spec"]["endpoints"]
     assert endpoint.get("scheme", "http") == ("http" if changes else "https")
     assert ("tlsConfig" in endpoint) == (not changes)
+
+
+@needs_helm
+def test_the_metrics_of_each_process_in_a_pod_are_read() -> None:
+    objects = render({**SECURED, "settings": {"processes": 3}, "serviceMonitor": {"enabled": True}})
+    [monitor] = [one["spec"] for one in objects if one["kind"] == "ServiceMonitor"]
+    [nodes] = [one["spec"] for one in objects if one["metadata"]["name"] == "shop-nodes"]
+    ports = {one["name"]: one["port"] for one in nodes["ports"]}
+    assert [(ports[one["port"]], one["scheme"]) for one in monitor["endpoints"]] == [
+        (7600, "https"), (7601, "https"), (7602, "https")
+    ]
 
 
 @pytest.mark.parametrize("chart", ["quorate", "quorate-controller"])

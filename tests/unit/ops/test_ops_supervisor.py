@@ -14,7 +14,7 @@ import trio
 import trio.testing
 
 from quorate.ops.cli.signals import describe_exit
-from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, Started, stop, supervise
+from quorate.ops.nodes.supervisor import SILENT, Ended, Event, Ready, Service, Started, stop, supervise
 from tests.helpers.waiting import GUARD_S
 
 SERVES = "import sys, time; print('starting'); print('ready: here', flush=True); sys.stdin.read()"
@@ -117,3 +117,17 @@ async def test_a_process_that_ignores_term_is_killed_after_the_grace_period() ->
 def test_exit_codes_are_described() -> None:
     assert describe_exit(3) == "exited with code 3"
     assert describe_exit(-9) == "was killed by SIGKILL"
+
+
+@pytest.mark.parametrize("hang", ["time.sleep(60)", "os.kill(os.getpid(), signal.SIGSTOP)"])
+@pytest.mark.long("scenarios", but_first=True)
+async def test_a_watched_process_that_falls_silent_does_not_serve_and_is_ended(hang: str) -> None:
+    source = f"import os, signal, time; print('waits: n2'); print('waits:', flush=True); {hang}"
+    told: list[str] = []
+    service = Service("n1", python(source).command, waits=told.append, hanging_beats=5)
+    sending, receiving = trio.open_memory_channel[Event](10)
+    with trio.fail_after(GUARD_S):
+        await supervise(service, sending, restart=False)
+    _, ended = receiving.receive_nowait(), receiving.receive_nowait()
+    assert told == ["n2", "", SILENT]
+    assert ended.code in (-signal.SIGABRT, -signal.SIGKILL)

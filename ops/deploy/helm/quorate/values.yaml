@@ -46,7 +46,7 @@ resources:
 
 # More settings of the nodes, as in docs/configuration.md: groups, replicas (copies of each group), leaders, machine,
 # audit (a file below /var/lib/quorate), clients-per-address, clients-per-user, slow-ms, log-level,
-# allow-token-only, cache-mib.
+# allow-token-only, cache-mib, processes (nodes in each pod: raise resources by a core and 512Mi for each).
 settings: {}
 
 # How long a pod that leaves for good may take to move its data. A pod that only restarts takes a second.

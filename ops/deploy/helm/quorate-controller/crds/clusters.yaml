@@ -61,6 +61,9 @@ spec:
                 - rule: "!has(self.database) || !has(self.settings) || !has(self.settings.leaders)"
                   message: >-
                     settings.leaders does not apply to a cluster on a database, since one process leads all groups
+                - rule: "!has(self.database) || !has(self.settings) || !has(self.settings.processes)"
+                  message: >-
+                    settings.processes does not apply to a cluster on a database, since one process does all the work
               properties:
                 replicas:
                   description: >-
@@ -163,6 +166,7 @@ spec:
                     clients-per-address: {type: integer, minimum: 1}
                     clients-per-user: {type: integer, minimum: 1}
                     allow-token-only: {type: boolean}
+                    processes: {type: integer, minimum: 1, maximum: 32}
                     cache-mib: {type: integer, minimum: 1}
                     slow-ms: {type: integer, minimum: 0}
                     log-level: {type: string, enum: [debug, info, warning, error]}

@@ -20,6 +20,9 @@
 {{- if (.Values.settings).leaders }}
 {{- fail (printf $misfit "settings.leaders" "one process leads all groups") }}
 {{- end }}
+{{- if (.Values.settings).processes }}
+{{- fail (printf $misfit "settings.processes" "one process does all the work") }}
+{{- end }}
 {{- else }}
 {{- range $name, $value := .Values.database }}
 {{- if $value }}

@@ -33,6 +33,10 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- if ge (int (include "quorate.replicas" .)) 3 }}3{{ else }}1{{ end }}
 {{- end }}
 
+{{- define "quorate.processes" -}}
+{{ int ((.Values.settings).processes | default 1) }}
+{{- end }}
+
 {{- define "quorate.hosts" -}}
 {pod}.{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}

@@ -1,4 +1,8 @@
 {{- if .Values.networkPolicy.enabled }}
+{{- /* For any number of processes in a pod: surplus ones need their ports while they leave. */}}
+{{- $onVolumes := empty (include "quorate.schema" .) }}
+{{- $client := $onVolumes | ternary "{port: 7400, endPort: 7431}" "{port: client}" }}
+{{- $admin := $onVolumes | ternary "{port: 7600, endPort: 7631}" "{port: admin}" }}
 # The health port needs no rule: a computer always reaches its own pods.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -14,20 +18,20 @@ spec:
         - podSelector:
             matchLabels: {{- include "quorate.selector" . | nindent 14 }}
       ports:
-        - {port: client}
+        - {{ $client }}
         {{- if not (include "quorate.schema" .) }}
-        - {port: peer}
+        - {port: 7500, endPort: 7531}
         {{- end }}
     # Backups and the controller.
     - from:
         - podSelector:
             matchLabels: {quorate.internal/client: "true"}
       ports:
-        - {port: client}
+        - {{ $client }}
     - from: {{- toYaml (.Values.networkPolicy.clients | default (list (dict "podSelector" dict))) | nindent 8 }}
       ports:
-        - {port: client}
+        - {{ $client }}
     - from: {{- toYaml (.Values.networkPolicy.monitoring | default (list (dict "podSelector" dict))) | nindent 8 }}
       ports:
-        - {port: admin}
+        - {{ $admin }}
 {{- end }}

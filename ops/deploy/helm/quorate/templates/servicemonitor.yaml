@@ -16,10 +16,11 @@ spec:
       {{- include "quorate.selector" . | nindent 6 }}
       quorate.internal/nodes: "true"
   endpoints:
-    - port: admin
-      interval: {{ .Values.serviceMonitor.interval }}
+    {{- range until (int (include "quorate.processes" .)) }}
+    - port: admin{{ if . }}-{{ add1 . }}{{ end }}
+      interval: {{ $.Values.serviceMonitor.interval }}
       {{- /* While a cluster changes to TLS, the port does not use it yet. */ -}}
-      {{- with not .Values.allowPlaintext | ternary (include "quorate.secret" .) "" }}
+      {{- with not $.Values.allowPlaintext | ternary (include "quorate.secret" $) "" }}
       scheme: https
       tlsConfig:
         serverName: {{ $.Release.Name }}.{{ $.Release.Namespace }}.svc
@@ -27,4 +28,5 @@ spec:
         cert: {secret: {name: {{ . }}, key: tls.crt}}
         keySecret: {name: {{ . }}, key: tls.key}
       {{- end }}
+    {{- end }}
 {{- end }}

@@ -33,3 +33,6 @@ spec:
     - {name: peer, port: 7500, targetPort: peer}
     {{- end }}
     - {name: admin, port: 7600, targetPort: admin}
+    {{- range untilStep 1 (int (include "quorate.processes" .)) 1 }}
+    - {name: admin-{{ add1 . }}, port: {{ add 7600 . }}, targetPort: {{ add 7600 . }}}
+    {{- end }}

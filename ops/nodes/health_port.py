@@ -1,0 +1,39 @@
+"""Serves ``--health`` in a process that runs no node itself."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
+
+import trio
+
+from quorate.ops.cli.exits import Failure
+from quorate.ops.nodes.config import Address
+from quorate.router.links.dialing import plain_reason
+from quorate.router.links.network import SYSTEM
+
+
+@asynccontextmanager
+async def answering(
+    address: Address | None, hosts: Sequence[str], problems: Callable[[], dict[str, str]]
+) -> AsyncIterator[None]:
+    """Answers health checks during the block. ``hosts``: the computer's names. ``problems`` returns the
+    conditions by name, each with what is wrong, or an empty text. Raises Failure if it cannot listen."""
+    if address is None:
+        yield
+        return
+    from quorate.shards.monitoring.health import Check  # Without the port, none of this is loaded.
+    from quorate.shards.monitoring.http_port import HttpPort, host_names
+
+    def conditions() -> list[Check]:
+        return [Check(name, problem) for name, problem in problems().items()]
+
+    try:
+        listeners = await SYSTEM.listen(*address)
+    except OSError as error:
+        raise Failure(f"cannot listen at --health {address}: {plain_reason(error)}") from error
+    port = HttpPort(None, host_names(*hosts, address.host), only_health=True, conditions=conditions)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(port.run, listeners)
+        yield
+        nursery.cancel_scope.cancel()
