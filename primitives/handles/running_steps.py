@@ -55,7 +55,7 @@ class RunningStep:
     """A step whose method has begun. Implements ``gathering.GatheredStep``."""
 
     __slots__ = (
-        "_arguments", "_coroutine", "_failure", "_gathering", "_index", "_method", "_options", "_owner",
+        "_arguments", "_coroutine", "_failure", "_gathering", "_given", "_index", "_method", "_options",
         "_port", "asked", "error", "has_more", "is_overtaken", "part", "ref", "result",
     )
 
@@ -64,20 +64,21 @@ class RunningStep:
         self._port: Final = port
         self._gathering: Final = gathering
         self._index: Final = index
+        self._given: Final = given
         owner = getattr(given[0], "__self__", None) if type(given) is tuple and given else None
         self._options = _NO_OPTIONS
         if owner is not None and callable(given[0]):
-            self._owner, self._method, self._arguments = owner, given[0], given[1:]
+            self._method, self._arguments = given[0], given[1:]
         else:
             step = to_step(given)
-            self._owner, self._method, self._arguments = step.owner, step.method, step.arguments
+            owner, self._method, self._arguments = step.owner, step.method, step.arguments
             self._options = step.options
-        theirs = getattr(getattr(self._owner, "_port", None), "gathering", None)
+        theirs = getattr(getattr(owner, "_port", None), "gathering", None)
         if not isinstance(theirs, Gathering):
             raise self.refusal("it is no method of a handle, a task or a grant, in the style of this client")
         if theirs is not gathering:
             raise self.refusal("it belongs to another client")
-        ref = getattr(self._owner, "_ref", None)
+        ref = getattr(owner, "_ref", None)
         if ref is None:
             raise self.refusal("it concerns several locks: give a step for each")
         self.ref: Final[Reference] = ref
@@ -99,7 +100,7 @@ class RunningStep:
 
     @property
     def _step(self) -> Step[Any]:
-        return Step(self._owner, self._method, self._arguments, self._options)
+        return to_step(self._given)
 
     # --- For the method -------------------------------------------------------------------------------
 
