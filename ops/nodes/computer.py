@@ -18,7 +18,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
@@ -38,6 +38,9 @@ from quorate.router.links.network import SYSTEM
 from quorate.shards.process.faults import keep_running
 from quorate.shards.process.logs import log
 from quorate.shards.system.computers import process_name
+
+if TYPE_CHECKING:
+    from quorate.shards.node.node import RunningNode
 
 PROCESSES_MAX: Final = 32
 STOP_S: Final = 60.0
@@ -246,7 +249,7 @@ class _Computer:
         async for event in self._events:
             is_first = event.name == self._first.name
             if isinstance(event, Ready):
-                self._waits[event.name] = ""
+                self._waits.setdefault(event.name, "")
                 if is_first:
                     self._is_member.set()
             elif not isinstance(event, Ended):
@@ -281,6 +284,18 @@ class _Computer:
         return f"serving clients at {self._first.advertise} and the following ports"
 
 
+def _lacks(own: Settings, running: RunningNode) -> str:
+    """What a node lacks to serve. The first one also misses each voter of its computer that cannot start."""
+    if waits_for := running.waits_for():
+        return waits_for
+    away = running.cluster.voters_away
+    for number in range(2, PROCESSES_MAX + 1):
+        name = process_name(own.name, number)
+        if name in away and not is_member(directory_of(own.data, number)):
+            return f"`quorate member replace {name}`, since the directory of {name} is gone"
+    return ""
+
+
 def _main(number: int, count: int, order: str) -> int:
     """Runs one of the nodes."""
     from quorate.ops.nodes import serve  # loads the store, which the supervisor does not need
@@ -290,7 +305,8 @@ def _main(number: int, count: int, order: str) -> int:
         logs.configure(chosen.log_level)
         structlog.contextvars.bind_contextvars(process=chosen.name)  # All write to one log.
         faulthandler.enable()  # For a node that is ended since it hangs.
-        return trio.run(partial(serve.run, chosen, until_eof=True, is_watched=True))
+        lacks = partial(_lacks, chosen)
+        return trio.run(partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
     except BaseException as error:  # Nothing above would report it to the user.
         return report(error)
 

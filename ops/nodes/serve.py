@@ -56,11 +56,11 @@ def node_config(settings: Settings) -> NodeConfig:
 
 async def run(
     settings: Settings, *, until_eof: bool, served: Callable[[], Awaitable[None]] | None = None,
-    is_watched: bool = False,
+    waits_for_supervisor: Callable[[RunningNode], str] | None = None,
 ) -> int:
     """Runs the node until a signal, or with ``until_eof`` until standard input ends. Returns the exit code.
-    ``served`` runs beside the node from when it serves. ``is_watched``: a supervisor reads standard output.
-    Raises Failure if the node cannot start or fails."""
+    ``served`` runs beside the node from when it serves. ``waits_for_supervisor`` tells what the node lacks,
+    for a supervisor that reads standard output. Raises Failure if the node cannot start or fails."""
     ended: list[int] = []
     manager = ServiceManager()
     if settings.machines:
@@ -75,8 +75,8 @@ async def run(
                 await manager.tell(status=f"opening {settings.data}")
                 running = await nursery.start(run_node, node_config(settings))
                 nursery.start_soon(beside, running)
-                if is_watched:
-                    nursery.start_soon(_beat, running)
+                if waits_for_supervisor is not None:
+                    nursery.start_soon(_beat, running, waits_for_supervisor)
                 ready, waits_for = running.ready, running.waits_for
                 serving = partial(_serving, settings, None)
             else:
@@ -120,10 +120,14 @@ async def _beside(
             nursery.start_soon(keep_running, "the scheduled backup", schedule.run)
 
 
-async def _beat(running: RunningNode) -> None:
+async def _beat(running: RunningNode, waits_for: Callable[[RunningNode], str]) -> None:
     while True:
-        write_line(sys.stdout, f"waits: {running.waits_for()}")
-        await trio.sleep(BEAT_S)
+        write_line(sys.stdout, f"waits: {waits_for(running)}")
+        if running.ready.is_set():
+            await trio.sleep(BEAT_S)
+        else:
+            with trio.move_on_after(BEAT_S):
+                await running.ready.wait()
 
 
 async def _tell_roles(settings: Settings, process: OnDatabase, ready: trio.Event) -> None:

@@ -197,7 +197,10 @@ class ClusterAdministration:
         member = _member(cluster, arguments[0])
         name = cluster.shard_map.nodes[member.node].name
         if computer_of(name) != name:
-            raise Refusal(f"{name} is a process of {computer_of(name)}: restart that with fewer --processes")
+            raise Refusal(
+                f"{name} is a process of {computer_of(name)}: restart that with fewer --processes, or run "
+                f"`quorate member replace {name}` if the directory of {name} is lost"
+            )
         whole = with_its_processes(cluster, member)
         if arguments[1]:
             if member.state != NodeState.LEAVING:
@@ -255,6 +258,11 @@ class ClusterAdministration:
         whole = with_its_processes(cluster, old)
         is_up = any(one.node == self._node or one.node in self._connected for one in whole)
         records: list[bytes] = []
+        if is_up and computer_of(name) != name:
+            raise Refusal(
+                f"{name} is a running process of {computer_of(name)}: replace that as a whole, or stop it, "
+                f"and delete {name.removeprefix(computer_of(name))} in its data directory first"
+            )
         if arguments[1]:
             new = _member(cluster, arguments[1])
             if new in whole:

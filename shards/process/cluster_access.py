@@ -11,6 +11,7 @@ from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.system.known_cluster import KnownCluster
+from quorate.shards.system.state import NodeState, ReplicaRole
 
 
 class ClusterAccess:
@@ -45,6 +46,19 @@ class ClusterAccess:
         if system is None or state is None or state.level < LEVEL_OF_CHANGES:
             return False
         return system.leads and system.applied_inherited
+
+    @property
+    def voters_away(self) -> set[str]:
+        """The names of the nodes that are not connected, though groups still count on their votes."""
+        state = self._cluster.state
+        if state is None:
+            return set()
+        up = self.up_ids
+        away = {node for node, one in state.members.items() if node not in up and one.state != NodeState.LOST}
+        return {
+            state.shard_map.nodes[one.node].name for placed in (state.placements.values() if away else ())
+            for one in placed if one.node in away and one.role == ReplicaRole.VOTER
+        }
 
     @property
     def up(self) -> set[str]:

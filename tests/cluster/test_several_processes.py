@@ -123,6 +123,23 @@ def test_a_computer_restarts_a_dead_process_and_can_change_their_number(tmp_path
 
 
 @slow
+@pytest.mark.parametrize("processes", [2, 3])
+def test_a_computer_is_not_ready_until_a_process_without_its_directory_is_replaced(processes, tmp_path):
+    with computers_of(tmp_path, 3, 3) as computers:
+        computers.wait_for(even([1, 2, 3], 3))
+        assert "running process of n1" in computers.run("member", "replace", "n1+3", "n2").stderr
+        assert computers.running[1].end() == 0
+        shutil.rmtree(tmp_path / "n1" / "+3")
+        computers.start(1, processes)
+        wait_until(lambda: "n1+2" in computers.pids(1))
+        wait_until(lambda: "`quorate member replace n1+3`" in computers.readiness())
+        assert "member replace n1+3" in computers.run("member", "remove", "n1+3").stderr
+        assert computers.run("member", "replace", "n1+3").returncode == 0
+        computers.wait_for({**even([1], processes), **even([2, 3], 3)})
+        wait_until(lambda: computers.readiness() == "ok\n")
+
+
+@slow
 def test_a_cluster_outlasts_each_whole_computer_and_replaces_and_removes_one(tmp_path):
     with computers_of(tmp_path, 3, 2) as computers:
         computers.wait_for(even([1, 2, 3], 2))

@@ -30,9 +30,10 @@ async def timing(
     Parameters
     ----------
     election
-        From 500ms, the default, to 10s. Choose five times the longest round trip between two nodes.
+        From 500ms, the default, to 10s, in steps of 50ms. Choose five times the longest round trip between
+        two nodes.
     heartbeat
-        From 50ms to a quarter of the election timeout. The default is 100ms.
+        From 50ms to a quarter of the election timeout, in steps of 50ms. The default is 100ms.
     """
     if election is None and heartbeat is None:
         async with reading(common) as client:

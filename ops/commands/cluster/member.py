@@ -241,7 +241,10 @@ async def replace(
             )
         if successor is None and (computer := computer_of(found["name"])) != found["name"]:
             directory = found["name"].removeprefix(computer)
-            notice(f"delete {directory} in the data directory of {computer}; that process then joins anew")
+            notice(
+                f"delete {directory} in the data directory of {computer}, if it is still there; the process "
+                f"then joins anew, unless {computer} now has fewer --processes"
+            )
             return await write_result(common.write, Answer(answer))
         if successor is None:
             command = _joining(common, cluster["nodes"], found["name"], found["client"], found["peer"])

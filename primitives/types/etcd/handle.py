@@ -255,13 +255,13 @@ class Etcd(WatchedHandle):
     async def renew(self, lease: int) -> bool:
         """Starts the lease's time to live again. Returns False if it has ended. An outage of the cluster,
         such as a change of leaders, also starts it again, up to five minutes."""
-        answer = await self._port.command(self._ref, Op.RENEW, [_lease(lease)])
+        answer = await self._port.command(self._ref, Op.RENEW, [_granted(lease)])
         return bool(_SIGNED.unpack_from(answer.result, U64.size)[0])
 
     async def revoke(self, lease: int) -> bool:
         """Ends the lease and waits until all its entries are removed: up to 245 at one revision, more at
         several. Returns False if it had ended."""
-        answer = await self._port.command(self._ref, Op.REVOKE, [_lease(lease)])
+        answer = await self._port.command(self._ref, Op.REVOKE, [_granted(lease)])
         if not is_whole(answer):
             query = partial(ask, self._port, self._ref)
             await beforehand(self._port, partial(wait_for_etcd_lease, query, lease))
@@ -269,7 +269,7 @@ class Etcd(WatchedHandle):
 
     async def lease(self, lease: int, *, read: ReadLevel | None = None) -> EtcdLease | None:
         """Returns how long the lease lasts, or None if it has ended."""
-        answer = await ask(self._port, self._ref, QueryOp.LEASE, [_lease(lease)], read=read or self._read)
+        answer = await ask(self._port, self._ref, QueryOp.LEASE, [_granted(lease)], read=read or self._read)
         if answer is None or answer.code != Code.OK:
             return None
         return EtcdLease(*(int(_SIGNED.unpack_from(answer.result, at)[0]) for at in (0, 8)))
@@ -281,7 +281,7 @@ class Etcd(WatchedHandle):
     async def lease_keys(self, lease: int, *, read: ReadLevel | None = None) -> list[bytes]:
         """Returns the keys of the entries that end with the lease, in order."""
         query = partial(ask, self._port, self._ref, read=read or self._read)
-        return await read_lease_keys(query, _lease(lease))
+        return await read_lease_keys(query, _granted(lease))
 
     # --- History --------------------------------------------------------------------------------------
 
@@ -343,6 +343,12 @@ def _key(key: str | bytes) -> bytes:
 
 def _lease(lease: int) -> int:
     return check_int64(lease, "lease")
+
+
+def _granted(lease: int) -> int:
+    if _lease(lease) == 0:
+        raise ValueError("lease 0 stands for no lease: pass an id that grant() has returned")
+    return lease
 
 
 def _revision(revision: int | None) -> int:

@@ -248,6 +248,12 @@ def _about_changes(cluster: Mapping[str, Any], is_on_database: bool) -> list[Rea
         found.append(Reason("info", f"{count:,} slots are moving to another group.", "", "slots"))
     elif cluster["balancing"] or cluster["slots_left"] or cluster["changing_groups"]:
         found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
+    zone = cluster.get("leader_zone")
+    if zone and all(node["labels"].get("zone") != zone for node in cluster["nodes"]):
+        found.append(Reason(
+            "info", f"No node is in the zone {zone}, which is preferred for leaders.",
+            "`quorate cluster leader-zone` chooses another, or none.", "nodes",
+        ))
     leaving = [node["name"] for node in cluster["nodes"] if node["state"] == "leaving"]
     for name in _by_computer(leaving, cluster["nodes"]):
         found.append(Reason("info", f"{name} is being removed.", "", "nodes"))

@@ -102,6 +102,9 @@ async def test_a_transaction_runs_one_of_two_lists_of_steps(etcd: Etcd) -> None:
         await etcd.transact([], [is_new])
     with pytest.raises(ValueError, match="a number does not fit"):
         await etcd.transact([], [EtcdPut(b"a", lease=1 << 64)])
+    for method in (etcd.renew, etcd.revoke, etcd.lease, etcd.lease_keys):
+        with pytest.raises(ValueError, match="lease 0 stands for no lease"):
+            await method(0)
 
 
 async def test_a_range_shows_one_revision_while_it_changes(etcd: Etcd, port: LocalPort) -> None:
