@@ -113,6 +113,16 @@ def shown(reasons_: Sequence[Reason]) -> list[tuple[str, str]]:
     return [(reason.weight, f"{reason.text} {reason.more}".rstrip()) for reason in reasons_]
 
 
+@pytest.mark.parametrize(("zone", "count"), [(None, 0), ("east", 0), ("west", 1)])
+def test_a_preferred_zone_without_nodes_is_named(zone, count) -> None:
+    cluster = {
+        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 1, "nodes": [{**NODE, "labels": {"zone": "east"}}], "leader_zone": zone,
+    }
+    found = shown(reasons("n1", [NODE], [], [], cluster, 0))
+    assert [text[:27] for _, text in found] == ["No node is in the zone west"] * count
+
+
 def test_a_silent_node_is_named_with_the_cause_that_another_one_knows() -> None:
     why = "cannot reach n2 at 10.0.0.2:7500: its certificate has expired"
     nodes = [{**NODE, "unreachable": {"n2": why}}, {**NODE, "name": "n2", "up": False}]
