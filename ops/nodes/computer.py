@@ -284,9 +284,10 @@ class _Computer:
         return f"serving clients at {self._first.advertise} and the following ports"
 
 
-def _lacks(own: Settings, running: RunningNode) -> str:
+def _lacks(own: Settings, is_first: bool, running: RunningNode) -> str:
     """What a node lacks to serve. The first one also misses each voter of its computer that cannot start."""
-    if waits_for := running.waits_for():
+    waits_for = running.waits_for()
+    if waits_for or not is_first:
         return waits_for
     away = running.cluster.voters_away
     for number in range(2, PROCESSES_MAX + 1):
@@ -305,7 +306,7 @@ def _main(number: int, count: int, order: str) -> int:
         logs.configure(chosen.log_level)
         structlog.contextvars.bind_contextvars(process=chosen.name)  # All write to one log.
         faulthandler.enable()  # For a node that is ended since it hangs.
-        lacks = partial(_lacks, chosen)
+        lacks = partial(_lacks, chosen, number == 1)
         return trio.run(partial(serve.run, chosen, until_eof=True, waits_for_supervisor=lacks))
     except BaseException as error:  # Nothing above would report it to the user.
         return report(error)

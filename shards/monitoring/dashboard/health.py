@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any, Final, NamedTuple
 
+from quorate.shards.balancing.nodes import ZONE
 from quorate.shards.monitoring.dashboard.blocking import LASTING_S
 from quorate.shards.monitoring.dashboard.releases import older_nodes, process_levels
 from quorate.shards.system.computers import computer_of
@@ -249,7 +250,7 @@ def _about_changes(cluster: Mapping[str, Any], is_on_database: bool) -> list[Rea
     elif cluster["balancing"] or cluster["slots_left"] or cluster["changing_groups"]:
         found.append(Reason("info", "The cluster is rebalancing.", "", "groups"))
     zone = cluster.get("leader_zone")
-    if zone and all(node["labels"].get("zone") != zone for node in cluster["nodes"]):
+    if zone and all(node["labels"].get(ZONE) != zone for node in cluster["nodes"]):
         found.append(Reason(
             "info", f"No node is in the zone {zone}, which is preferred for leaders.",
             "`quorate cluster leader-zone` chooses another, or none.", "nodes",
