@@ -100,7 +100,9 @@ class Peers:
         self._name: Final = name
         self._store_id: Final = store_id
         self._boot_id: Final = boot_id
+        self._node: Final = node_ids[name]
         self._node_ids: Final = node_ids
+        """While this node replays group 0's log, a name may stand for an earlier node that had it."""
         self.names: Final = {node: peer for peer, node in node_ids.items()}
         """The names of this node and its peers."""
         self._admitting: Final = Admitting(engine, wake)
@@ -129,7 +131,7 @@ class Peers:
         cluster_id = self._cluster_id
         return Hello(
             PEER_VERSION, purpose, self._name, expected, self._store_id, self._boot_id, cluster_id,
-            OWN_LEVELS, self._node_ids[self._name] if cluster_id else 0,
+            OWN_LEVELS, self._node if cluster_id else 0,
         )
 
     @property

@@ -7,7 +7,9 @@ import pytest
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
-from quorate.shards.peers.handshake import Hello, RefusalCode
+from quorate.shards.node.platform import SystemClock
+from quorate.shards.peers.founding import Joined
+from quorate.shards.peers.handshake import Hello, Purpose, RefusalCode
 from quorate.shards.peers.membership import (
     JoinRequest,
     admission,
@@ -18,8 +20,10 @@ from quorate.shards.peers.membership import (
     objection_to_joining,
     objection_to_member,
 )
+from quorate.shards.peers.peers import Peers
 from quorate.shards.system.levels import FORMER_LEVELS, OWN_LEVELS, Levels
 from quorate.shards.system.records import admit_record, forget_record, place_record
+from tests.unit.shards.peers.test_founding_peers import FakeEngine
 from tests.unit.shards.system.test_cluster_state import NEW, Cluster
 from tests.unit.shards.system.test_levels import HELLO
 
@@ -69,3 +73,14 @@ def test_frames_about_joining_are_checked() -> None:
         for payload in (b"", b"\x80", encode_request(request) + b"x", encode_request(request)[:-3]):
             with pytest.raises(ProtocolError):
                 decode(payload)
+
+
+def test_a_node_keeps_its_id_while_it_replays_the_time_of_an_earlier_node_with_its_name() -> None:
+    cluster, engine = Cluster(), FakeEngine()
+    cluster.apply(admit_record(*NEW))
+    peers = Peers(
+        Joined("n4", b"5" * 16, "client:1", "peer:1", b"c" * 16), engine, name="n4", store_id=b"5" * 16,
+        boot_id=bytes(16), node_ids={"n4": NodeId(5)}, clock=SystemClock(), wake=engine.wake,
+    )
+    peers.follow(cluster.state)
+    assert peers.hello(Purpose.CARRY, "n1").node == 5
