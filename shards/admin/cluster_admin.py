@@ -25,7 +25,7 @@ from quorate.shards.balancing.planner import place_new_group, replicas_wanted, s
 from quorate.shards.balancing.preview import whole_plan
 from quorate.shards.balancing.slots import EVEN, emptied_groups, slots_left
 from quorate.shards.balancing.steps import Limits, Observations
-from quorate.shards.system.computers import computer_of, with_its_processes
+from quorate.shards.system.computers import computer_of, suffix_of, with_its_processes
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.levels import Levels, obstacle_to_level
 from quorate.shards.system.quotas import KINDS, Kind, quota_records, quotas, reached
@@ -196,7 +196,7 @@ class ClusterAdministration:
         _check(arguments, [int, bool])
         member = _member(cluster, arguments[0])
         name = cluster.shard_map.nodes[member.node].name
-        if computer_of(name) != name:
+        if suffix_of(name):
             raise Refusal(
                 f"{name} is a process of {computer_of(name)}: restart that with fewer --processes, or run "
                 f"`quorate member replace {name}` if the directory of {name} is lost"
@@ -258,10 +258,10 @@ class ClusterAdministration:
         whole = with_its_processes(cluster, old)
         is_up = any(one.node == self._node or one.node in self._connected for one in whole)
         records: list[bytes] = []
-        if is_up and computer_of(name) != name:
+        if is_up and suffix_of(name):
             raise Refusal(
                 f"{name} is a running process of {computer_of(name)}: replace that as a whole, or stop it, "
-                f"and delete {name.removeprefix(computer_of(name))} in its data directory first"
+                f"and delete {suffix_of(name)} in its data directory first"
             )
         if arguments[1]:
             new = _member(cluster, arguments[1])

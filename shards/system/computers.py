@@ -18,6 +18,11 @@ def process_name(computer: str, number: int) -> str:
     return computer if number == 1 else f"{computer}+{number}"
 
 
+def suffix_of(name: str) -> str:
+    """``+k`` for a computer's node *k*, which is also the name of its directory. Empty for the first."""
+    return name.removeprefix(computer_of(name))
+
+
 def members_by_computer(state: ClusterState) -> dict[str, list[Member]]:
     """All members."""
     found: dict[str, list[Member]] = {}

@@ -140,6 +140,37 @@ def test_a_computer_is_not_ready_until_a_process_without_its_directory_is_replac
 
 
 @slow
+def test_a_process_that_is_wanted_again_while_it_leaves_joins_anew(tmp_path):
+    with computers_of(tmp_path, 3, 2) as computers:
+        computers.wait_for(even([1, 2, 3], 2))
+        assert computers.run("pause").returncode == 0
+        assert computers.running[2].end() == 0
+        computers.start(2, 1).wait_until_ready()
+        wait_until(lambda: "leaving" in computers.run("member", "ls").stdout)
+        assert computers.running[2].end() == 0
+        admission = tmp_path / "n2" / "+2" / "admission"
+        computers.start(2, 2).wait_until_ready()
+        assert computers.run("resume").returncode == 0
+        wait_until(lambda: "n2+2 was removed" in computers.said(2))
+        wait_until(lambda: "leaving" not in computers.run("member", "ls").stdout and admission.exists())
+        computers.wait_for(even([1, 2, 3], 2))
+        assert "belongs to another node" not in computers.said(2)
+
+
+@slow
+def test_status_names_the_remedy_for_a_lost_process_beside_a_single_one(tmp_path):
+    with computers_of(tmp_path, 3, 2) as computers:
+        computers.wait_for(even([1, 2, 3], 2))
+        assert computers.running[3].end() == 0
+        shutil.rmtree(tmp_path / "n3" / "+2")
+        computers.start(3, 1).wait_until_ready()
+        wait_until(lambda: "3 of 3 computers and 5 of 6 nodes up" in computers.run("status").stdout)
+        assert "`quorate member replace n3+2`" in computers.run("status").stdout
+        assert computers.run("member", "replace", "n3+2").returncode == 0
+        computers.wait_for({**even([1, 2], 2), **even([3], 1)})
+
+
+@slow
 def test_a_cluster_outlasts_each_whole_computer_and_replaces_and_removes_one(tmp_path):
     with computers_of(tmp_path, 3, 2) as computers:
         computers.wait_for(even([1, 2, 3], 2))

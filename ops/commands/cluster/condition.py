@@ -152,8 +152,8 @@ def title(status: Mapping[str, Any]) -> str:
     members = f"{up} of {len(nodes)} nodes up"
     computers = {computer_of(node["name"]) for node in nodes}
     if len(computers) < len(nodes):
-        whole = computers - {computer_of(node["name"]) for node in nodes if not node["connected"]}
-        members = f"{len(whole)} of {len(computers)} computers and {members}"
+        running = {computer_of(node["name"]) for node in nodes if node["connected"]}
+        members = f"{len(running)} of {len(computers)} computers and {members}"
     if "database" in status:
         name, count = status["database"]["name"], status["database"]["standbys"]
         members = f"{printable(name)} is active, {count or 'no'} standby{'s' if count > 1 else ''} ready"

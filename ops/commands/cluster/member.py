@@ -26,7 +26,7 @@ from quorate.primitives.levels import LEVEL_OF_CHANGES
 from quorate.router.addresses import numeric_address, split_address
 from quorate.router.tls.certificates import Tls
 from quorate.shards.admin.processes import REFUSALS
-from quorate.shards.system.computers import computer_of
+from quorate.shards.system.computers import computer_of, suffix_of
 
 app: Final = App("member", help="Nodes of the cluster: list, add, remove, replace.")
 
@@ -239,8 +239,8 @@ async def replace(
                 f"so keep the old directory of {name}, and start {name} with it if you can, or another node "
                 "that is down; if their disks are lost for good, see `quorate recover --help`"
             )
-        if successor is None and (computer := computer_of(found["name"])) != found["name"]:
-            directory = found["name"].removeprefix(computer)
+        if successor is None and (directory := suffix_of(found["name"])):
+            computer = computer_of(found["name"])
             notice(
                 f"delete {directory} in the data directory of {computer}, if it is still there; the process "
                 f"then joins anew, unless {computer} now has fewer --processes"

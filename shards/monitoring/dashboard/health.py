@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from quorate.shards.balancing.nodes import ZONE
 from quorate.shards.monitoring.dashboard.blocking import LASTING_S
 from quorate.shards.monitoring.dashboard.releases import older_nodes, process_levels
-from quorate.shards.system.computers import computer_of
+from quorate.shards.system.computers import computer_of, suffix_of
 
 GROUPS_NAMED_MAX: Final = 6
 CAUSES_MAX: Final = 3
@@ -162,11 +162,13 @@ def _about_nodes(
         is_one, kind = len(named) == 1, "node" if len(named) == len(away) else "computer"
         known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
         causes = [known[name] for name in named if name in known][:CAUSES_MAX]
+        further = next((name for name in named if suffix_of(name)), "")
+        if_lost = further and f" If the directory of {further} is gone: `quorate member replace {further}`."
         found.append(Reason(
             "warning", f"{_join(named)} {'is' if is_one else 'are'} not responding.",
             "".join(f"{why[0].upper()}{why[1:]}. " for why in causes) +
             f"Groups with replicas on {f'this {kind}' if is_one else f'these {kind}s'} have fewer copies. "
-            f"Restart or replace {'it' if is_one else 'them'}.", "nodes",
+            f"Restart or replace {'it' if is_one else 'them'}.{if_lost}", "nodes",
         ))
     older = _by_computer([node["name"] for node in nodes if node.get("is_older")], nodes)
     if older:
