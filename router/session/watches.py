@@ -429,6 +429,7 @@ class Watches:
         elif code == Code.UNAVAILABLE or (code == Code.OVERLOADED and stream.tries < OVERLOADED_MAX):
             if link.node_id is not None and code == Code.UNAVAILABLE:
                 self._avoid(now_ms, group, link.node_id)
+                self._connections.ask_map(now_ms, link)  # All replicas that this client knows may have moved.
         elif code == Code.COMPACTED:
             self._fail(now_ms, watch, Compacted(text or "the position is no longer in the history"))
         else:

@@ -38,24 +38,24 @@ class Administration:
     """Takes the requests of one node's administrators, and those that other nodes forward to it."""
 
     __slots__ = (
-        "_audit", "_cluster", "_connected", "_groups", "_next_node", "_node", "_now_ms", "_observation",
+        "_audit", "_cluster", "_connected", "_groups", "_next_nodes", "_node", "_now_ms", "_observation",
         "_of_cluster", "_of_groups", "_refusal", "_send_request", "_taken", "_under_way",
     )
 
     def __init__(
         self, node: NodeId, cluster: KnownCluster, groups: Groups, up: Mapping[NodeId, bytes],
-        next_node: Callable[[GroupId], NodeId | None], send_request: SendRequest,
+        next_nodes: Callable[[GroupId], list[NodeId]], send_request: SendRequest,
         refusal: Callable[[Guard, str], str | None],
         audit: Callable[[Guard, int, str, list[Any], bool], None], under_way: UnderWay,
         of_groups: GroupAdministration, of_cluster: ClusterAdministration, observation: Observation,
     ) -> None:
-        """``next_node`` names the node to forward a request to whose group is not led here. ``refusal`` says
+        """``next_nodes`` names the nodes that may lead a group which is not led here. ``refusal`` says
         why a client may not ask for an operation, and ``audit`` records what it asks for."""
         self._node: Final = node
         self._cluster: Final = cluster
         self._groups: Final = groups
         self._connected: Final = up
-        self._next_node: Final = next_node
+        self._next_nodes: Final = next_nodes
         self._send_request: Final = send_request
         self._refusal: Final = refusal
         self._audit: Final = audit
@@ -165,7 +165,7 @@ class Administration:
         if node == self._node:
             self._run_here(origin, operation, arguments[1:])
         elif node in self._connected:
-            self._under_way.forward(self._now_ms, node, origin, operation, arguments)
+            self._under_way.forward(self._now_ms, [node], origin, operation, arguments)
         else:
             raise Refused(Code.UNAVAILABLE, f"this node is not connected to node {node}")
 
@@ -199,10 +199,10 @@ class Administration:
         shard_map = self._cluster.shard_map
         if driver is None and (shard_map is None or group not in shard_map.groups):
             raise Refused(Code.BAD_REQUEST, f"there is no group {group}")
-        next_node = self._next_node(group)
-        if next_node is None or next_node not in self._connected:
+        nodes = self._next_nodes(group)
+        if not nodes:
             raise Refused(Code.UNAVAILABLE, "this node cannot reach a leader of the group")
-        self._under_way.forward(self._now_ms, next_node, origin, operation, arguments)
+        self._under_way.forward(self._now_ms, nodes, origin, operation, arguments)
 
     def _run(self, origin: Origin, driver: GroupDriver, operation: str, arguments: list[Any]) -> None:
         """Runs a request about a group that this node leads, as soon as it has everything that the group has

@@ -47,7 +47,7 @@ class Refused(Exception):
 class Waiting:
     """A request that waits."""
 
-    __slots__ = ("asked", "changes", "deadline_ms", "origin", "value")
+    __slots__ = ("asked", "changes", "deadline_ms", "origin", "section", "untried", "value")
 
     def __init__(
         self, origin: Origin, deadline_ms: int, value: bytes, changes: int,
@@ -64,6 +64,9 @@ class Waiting:
         self.asked: Final = asked
         """The group, operation and arguments of a request that begins once the state is known to be the
         present one."""
+        self.section = b""
+        self.untried: list[NodeId] = []
+        """The nodes that get the ``section`` of a forwarded request in turn, until one leads the group."""
 
 
 class UnderWay:
@@ -114,16 +117,18 @@ class UnderWay:
         return self._waiting.pop(number, None)
 
     def forward(
-        self, now_ms: int, node: NodeId, origin: Origin, operation: str, arguments: list[Any]
+        self, now_ms: int, nodes: list[NodeId], origin: Origin, operation: str, arguments: list[Any]
     ) -> None:
-        """Forwards a request to a connected node. Raises :class:`Refused`."""
+        """Forwards a request to the first of these nodes that takes it. Raises :class:`Refused`."""
         number = self.wait(now_ms, origin, changes=int(operation not in READING))
         try:
             asked = pack([number, operation, *arguments])
         except TooLarge as error:
             del self._waiting[number]
             raise Refused(Code.BAD_REQUEST, str(error)) from None
-        self._send_to_peer(node, Priority.LOG, section(SectionKind.ADMIN, asked))
+        waiting = self._waiting[number]
+        waiting.section, waiting.untried = section(SectionKind.ADMIN, asked), nodes[1:]
+        self._send_to_peer(nodes[0], Priority.LOG, waiting.section)
 
     def tick(self, now_ms: int) -> None:
         """Fails requests that had no answer in time."""
@@ -172,8 +177,11 @@ class UnderWay:
         if [type(item) for item in reply] != [int, int, str, bytes]:
             raise ProtocolError("a malformed ADMIN_REPLY section")
         number, code, text, value = reply
-        waiting = self._waiting.pop(number, None)
-        if waiting is not None:
+        waiting = self._waiting.get(number)
+        if waiting is not None and waiting.untried and (code, text) == (Code.UNAVAILABLE, REFUSED):
+            self._send_to_peer(waiting.untried.pop(0), Priority.LOG, waiting.section)
+        elif waiting is not None:
+            del self._waiting[number]
             self._send(waiting.origin, code, text[:TEXT_CHARS_MAX], value)
 
     def _send(self, origin: Origin, code: int, text: str, value: bytes) -> None:

@@ -193,9 +193,9 @@ class Dispatch:
         items = 4 if self._cluster.state is not None and self._cluster.state.level >= LEVEL_OF_CHANGES else 2
         for group, *registration in asked:
             question = LeaseCheck(self._node, connection, number, session_id, *registration)
-            if not self._routing.confirm_lease(now_ms, group, question):
-                next_node = self._routing.next_node(group)
-                if next_node in self._forwarding.up and (question.slot == GROUP_SLOT or items == 4):
+            is_confirmed_here = self._routing.confirm_lease(now_ms, group, question)
+            if not is_confirmed_here and (question.slot == GROUP_SLOT or items == 4):
+                for next_node in self._routing.next_nodes(group):
                     passed.setdefault(next_node, []).append([group, *registration][:items])
         for node, sessions in passed.items():
             payload = pack([self._forwarding.external_number(connection), number, session_id, sessions])

@@ -109,6 +109,16 @@ class Routing:
             return None
         return self._forwarding.node_for(group, (node for _, node in shard_map.groups[group].replicas))
 
+    def next_nodes(self, group: GroupId) -> list[NodeId]:
+        """The connected nodes that may lead a group which is not led here, the likeliest first. A node
+        without a replica learns of a new leader only by the calls that it forwards, so it names them all."""
+        first, shard_map, driver = self.next_node(group), self._cluster.shard_map, self._groups.all.get(group)
+        found = [] if first is None else [first]
+        is_told = driver is not None and (driver.replica.leader or driver.replica.is_voter)
+        if not is_told and shard_map is not None and group in shard_map.groups:
+            found += [node for _, node in shard_map.groups[group].replicas if node != first]
+        return [node for node in found if node in self._forwarding.up]
+
     def confirm_lease(self, now_ms: int, group: GroupId, asked: LeaseCheck) -> bool:
         """Lets the group confirm a lease, if it is led here. Returns whether it is."""
         driver = self._groups.all.get(group)

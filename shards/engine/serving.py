@@ -60,7 +60,7 @@ class Serving:
         self._audited: Final = AuditedRequests(known, audit)
         under_way: Final = UnderWay(node, boot_id, out.client, out.peer, out.alarm, self._audited.answered)
         self._admin: Final = Administration(
-            node, known, here, up, routing.next_node, send,
+            node, known, here, up, routing.next_nodes, send,
             self.access.administration, self._audited.begin, under_way,
             GroupAdministration(
                 node, here.touch, out, snapshots.backups.ask, under_way.wait, under_way.reply

@@ -1,107 +1,19 @@
 """``serve --processes``: a computer's nodes start, die, grow, shrink, leave and are recovered as one."""
 
-import json
 import os
-import re
 import shutil
 import signal
-from contextlib import ExitStack, contextmanager
-from urllib.error import HTTPError
-from urllib.request import urlopen
 
 import pytest
 
 import quorate.blocking
-from quorate.bench.nodes.process import NodeProcess
 from quorate.ops.cli import app
-from tests.helpers.devprocess import free_port
+from tests.helpers.computers import computers_of, even
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 slow = pytest.mark.long("scenarios")
-ROOM = 3
-"""Ports of a computer."""
-NAMES = [f"counter {number}" for number in range(24)]
-
-
-class Computers:
-    """Computers ``n1``, ``n2``, … on loopback."""
-
-    def __init__(self, folder, founders):
-        self.folder, self.founders, self.port, self.running = folder, founders, free_port(3 * ROOM + 1), {}
-        self.url = "quorate://" + ",".join(self.address(number) for number in range(1, founders + 1))
-
-    def address(self, number, offset=0):
-        return f"127.0.0.1:{self.port + offset + ROOM * (number - 1)}"
-
-    def start(self, number, processes, *, joins=False):
-        founders = ",".join(f"n{one}={self.address(one, 100)}" for one in range(1, self.founders + 1))
-        entry = ("--join", self.address(1, 100)) if joins else ("--cluster", founders)
-        name = f"n{number}"
-        self.running[number] = NodeProcess([
-            "--name", name, "--data", str(self.folder / name), "--listen", self.address(number),
-            "--peer", self.address(number, 100), *entry, "--groups", "6", "--processes", str(processes),
-            *(["--health", self.address(4)] if number == 1 else []),
-        ], self.folder / f"n{number}.log", log_level="info")
-        return self.running[number]
-
-    def pids(self, number):
-        """The latest process of each of a computer's nodes."""
-        started = re.findall(r'"node": "(\S+)", "pid": (\d+)', self.said(number))
-        return {name: int(pid) for name, pid in started}
-
-    def readiness(self):
-        """What the first computer answers."""
-        try:
-            with urlopen(f"http://{self.address(4)}/readyz", timeout=GUARD_S) as answer:
-                return answer.read().decode()
-        except HTTPError as refusal:
-            with refusal:
-                return refusal.read().decode()
-
-    def said(self, number):
-        return self.running[number].said()
-
-    def kill(self, number):
-        for pid in (self.running[number].process.pid, *self.pids(number).values()):
-            os.kill(pid, signal.SIGKILL)
-        self.running.pop(number).end()
-
-    def run(self, *words):
-        return command(*words, url=self.url)
-
-    def wait_for(self, replicas):
-        """Waits until the nodes have so many replicas, by name, and all of them have caught up."""
-        def found():
-            done = self.run("member", "ls", "-w", "json")
-            return done.returncode or {one["name"]: one["replicas"] for one in json.loads(done.stdout)}
-
-        wait_until(lambda: found() == replicas, state=found)
-        wait_until(lambda: not self.run("status", "--replicas").returncode)
-
-    def add_to_all(self):
-        with quorate.blocking.connect(self.url, session_timeout=GUARD_S) as client:
-            [count] = {client.counter(name).add(1) for name in NAMES}
-            return count
-
-
-@contextmanager
-def computers_of(folder, founders, processes):
-    found = Computers(folder, founders)
-    try:
-        for computer in [found.start(number, processes) for number in range(1, founders + 1)]:
-            computer.wait_until_ready()
-        yield found
-    finally:
-        with ExitStack() as stack:
-            for computer in found.running.values():
-                stack.callback(computer.end)
-
-
-def even(computers, processes):
-    suffixes = ["", *(f"+{number}" for number in range(2, processes + 1))]
-    return {f"n{number}{suffix}": 6 // processes for number in computers for suffix in suffixes}
 
 
 def test_a_computer_restarts_a_dead_process_and_can_change_their_number(tmp_path):
@@ -155,6 +67,37 @@ def test_a_process_that_is_wanted_again_while_it_leaves_joins_anew(tmp_path):
         wait_until(lambda: "leaving" not in computers.run("member", "ls").stdout and admission.exists())
         computers.wait_for(even([1, 2, 3], 2))
         assert "belongs to another node" not in computers.said(2)
+
+
+@slow
+def test_watches_follow_their_groups_when_all_replicas_move_to_other_processes(tmp_path):
+    with computers_of(tmp_path, 1, 1) as computers:
+        assert computers.run("pause").returncode == 0
+        assert computers.running[1].end() == 0
+        computers.start(1, 3).wait_until_ready()
+        with quorate.blocking.connect(computers.url) as client, client.map("m").watch() as events:
+            client.map("m").put("before", 0)
+            assert next(events).key == "before"
+            assert computers.run("resume").returncode == 0
+            computers.wait_for(even([1], 3))
+            for number in range(24):
+                client.map("m").put(f"{number}", number)
+                assert next(events).value == number
+
+
+@slow
+def test_each_process_answers_about_groups_that_are_not_led_where_they_are_preferred(tmp_path):
+    with computers_of(tmp_path, 3, 2) as computers:
+        computers.wait_for(even([1, 2, 3], 2))
+        assert computers.run("pause").returncode == 0
+        with quorate.blocking.connect(computers.url) as client:
+            for group in range(1, 7):
+                found = client.admin("group", group)
+                other = next(one["node"] for one in found["replicas"] if one["node"] != found["leader"])
+                assert computers.run("group", "move-leader", f"{group}", f"{other}").returncode == 0
+        for offset in (0, 1):
+            done = command("group", "ls", url=f"quorate://{computers.address(1, offset)}")
+            assert done.returncode == 0, done.stderr
 
 
 @slow

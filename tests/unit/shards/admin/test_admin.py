@@ -68,8 +68,9 @@ class Stage(Led):
         audited = AuditedRequests(cluster, self)
         under_way = UnderWay(NODE, bytes(16), out.client, out.peer, out.alarm, audited.answered)
         self.admin = Administration(
-            NODE, cluster, here, up, routing.next_node, unused, lambda guard, operation: None, audited.begin,
-            under_way, GroupAdministration(NODE, here.touch, out, unused, under_way.wait, under_way.reply),
+            NODE, cluster, here, up, routing.next_nodes, unused, lambda guard, operation: None,
+            audited.begin, under_way,
+            GroupAdministration(NODE, here.touch, out, unused, under_way.wait, under_way.reply),
             ClusterAdministration(NODE, cluster, up, {}, unused, unused, {}, lambda: None),
             Observation(cluster, here.all, bytes(16), unused, NoProcess(), unused, unused, unused),
         )
