@@ -32,14 +32,14 @@ def checks(engine: Engine) -> list[Check]:
     found = [
         Check("cluster", "" if formed else "the cluster has not formed, or this node has not joined it yet"),
         Check("store", "the store is temporarily rejecting writes" if engine.writer.is_stalled else ""),
-        Check("groups", _groups_text(leaderless)),
+        Check("groups", _groups_text("no leader", leaderless)),
         Check("disk", _DISK_FULL if engine.disk.shortage else "", is_serving=True),
         Check("stopping", "the node is about to stop" if engine.leaderships.is_stopping else ""),
     ]
     if not engine.ready and not any(check.problem and not check.is_serving for check in found):
         found.append(Check("replicas", "the node is still creating or opening its replicas"))
     else:
-        found.append(Check("replicas", ""))
+        found.append(Check("replicas", _groups_text("catching up", engine.snapshots.catching_up())))
     return found
 
 
@@ -81,12 +81,12 @@ def standby_text(database: Mapping[str, Any]) -> str:
     return "\n".join([*lines, "", "This address also has /metrics, /livez and /readyz.", ""])
 
 
-def _groups_text(leaderless: Sequence[int]) -> str:
-    if not leaderless:
+def _groups_text(what: str, groups: Sequence[int]) -> str:
+    if not groups:
         return ""
-    named = ", ".join(map(str, leaderless[:GROUPS_NAMED_MAX]))
-    more = len(leaderless) - GROUPS_NAMED_MAX
-    return f"no leader in group {named}" + (f" and {more} more" if more > 0 else "")
+    named = ", ".join(map(str, groups[:GROUPS_NAMED_MAX]))
+    more = len(groups) - GROUPS_NAMED_MAX
+    return f"{what} in group {named}" + (f" and {more} more" if more > 0 else "")
 
 
 def is_ready(found: Sequence[Check]) -> bool:

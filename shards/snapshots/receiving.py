@@ -168,6 +168,10 @@ class SnapshotReceiver:
         """Whether no snapshot is being received, and nothing is left to delete."""
         return not (self._receiving or self._abandoned)
 
+    def of_voters(self) -> list[GroupId]:
+        """The groups whose replica here votes, and is being sent a snapshot."""
+        return sorted(group for group in self._receiving if self._groups[group].replica.is_voter)
+
     @property
     def _has_parts(self) -> bool:
         """Whether parts wait to be stored."""

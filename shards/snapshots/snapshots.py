@@ -55,6 +55,10 @@ class Snapshots:
             return _NONE
         return self._sender.awaited | self.backups.awaited
 
+    def catching_up(self) -> list[GroupId]:
+        """The groups that lack a voter until this node has received their snapshots."""
+        return self._receiver.of_voters()
+
     def sends_to(self, node: NodeId) -> bool:
         """Whether the node is being sent a snapshot, or soon will be."""
         return self._sender.sends_to(node)

@@ -175,22 +175,20 @@ def _led(
 def _incomplete(
     statuses: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]]
 ) -> list[int]:
-    """The groups whose replicas are not all there and up to date."""
+    """The groups whose replicas are not all there and up to date. A replica is also behind if it lacks
+    entries that another one has cut from its log: they may be few, but large."""
     applied = {
         (node, one["group"]): one["applied"] for node, status in statuses.items() for one in status["groups"]
     }
-    commits: dict[int, int] = {}
+    needed: dict[int, int] = {}
     for status in statuses.values():
         for one in status["groups"]:
-            commits[one["group"]] = max(one["commit"], commits.get(one["group"], 0))
+            needed[one["group"]] = max(one["commit"] - LAG_MAX, one["first"] - 1, needed.get(one["group"], 0))
     # A node with very many groups leaves some out.
     partial = {node for node, status in statuses.items() if status.get("groups_left_out")}
     return [
         group for group, nodes in sorted(replicas.items())
-        if any(
-            applied.get((node, group), -LAG_MAX - 1) < commits.get(group, 0) - LAG_MAX
-            for node in nodes if node not in partial
-        )
+        if any(applied.get((node, group), -1) < needed.get(group, 0) for node in nodes if node not in partial)
     ]
 
 

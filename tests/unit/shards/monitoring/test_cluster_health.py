@@ -23,7 +23,7 @@ def answer(*groups: tuple[int, str, int | None]) -> dict[str, Any]:
     rows = [
         {
             "group": group, "role": role, "leader": leader, "term": 1, "commit": 1, "applied": 1,
-            "sessions": 0, "slots": 0,
+            "first": 1, "sessions": 0, "slots": 0,
         } for group, role, leader in groups
     ]
     return {
@@ -236,3 +236,11 @@ def test_a_node_that_was_slow_is_healthy_again_after_a_minute() -> None:
         health = found.take(now_s, NODES, {1}, {1: one}, None, [], {})["health"]
         assert any("The disk of n1 is slow" in reason["text"] for reason in health) == is_slow
         one = answer((0, "leader", 1))
+
+
+def test_a_replica_that_lacks_few_entries_is_behind_if_another_one_has_cut_them() -> None:
+    ahead, behind = answer((1, "leader", 1)), answer((1, "follower", 1))
+    ahead["status"]["groups"][0].update(commit=400, applied=400, first=390)
+    for applied, incomplete in ((40, [1]), (389, [])):
+        behind["status"]["groups"][0].update(commit=applied, applied=applied)
+        assert overview({1: ahead, 2: behind}, {1: (1, 2)}).incomplete == incomplete

@@ -10,6 +10,7 @@ from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import NodeId
 from quorate.raftgroup.types import Index, Membership, Message, MessageKind, ReplicaId, Term
 from quorate.shards.group.hashing import HashJob
+from quorate.shards.monitoring.health import checks
 from quorate.shards.snapshots import wire as snapshotwire
 from quorate.shards.snapshots.receiving import IncomingSnapshot
 from quorate.shards.snapshots.wire import (
@@ -57,6 +58,16 @@ def test_a_replica_that_missed_entries_which_were_cut_catches_up_by_snapshot() -
     engines.write(5)
     engines.run(300)
     assert engines.have_met()
+
+
+def test_a_node_is_not_ready_while_a_voter_receives_a_snapshot() -> None:
+    engines = behind()
+    problems: list[str] = []
+    for _ in range(200):
+        engines.run(5)
+        problems += [check.problem for check in checks(engines.up[NodeId(3)]) if check.name == "replicas"]
+    assert f"catching up in group {GROUP}" in problems
+    assert not problems[-1]
 
 
 def test_logs_do_not_grow_without_bound() -> None:
