@@ -56,5 +56,8 @@ LEVEL_OF_LARGE_KEY_SPACES: Final = 9
 LEVEL_OF_COMPUTERS: Final = 10
 """Several nodes share a computer, which the balancer gives at most one voter of a group."""
 
-LEVEL: Final = 10
+LEVEL_OF_ORDERINGS: Final = 11
+"""NOPaxos can order the logs of the data groups."""
+
+LEVEL: Final = 11
 """The highest level that this release knows."""

@@ -1,5 +1,6 @@
-"""Raft consensus for one group, pure and synchronous: no clock, socket, disk or global randomness.
+"""Consensus for one group, pure and synchronous: no clock, socket, disk or global randomness.
 
-The algorithm is that of Diego Ongaro's thesis, "Consensus: Bridging Theory and Practice" (2014).
-``docs/internals/divergence.md`` lists the differences.
+``ordering.py`` has what a host asks of a protocol. ``replica.py`` is Raft, as in Diego Ongaro's thesis,
+"Consensus: Bridging Theory and Practice" (2014); ``docs/internals/divergence.md`` lists the differences.
+``nopaxos/`` is the other protocol.
 """

@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.raftgroup.leading import become_leader, quorum_heard, send_heartbeats
+from quorate.raftgroup.ordering import hears_leader, random_timeout
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.resting import does_not_rest, may_follower_rest
-from quorate.raftgroup.state import State, become_follower, enter_term, hears_leader, random_timeout
+from quorate.raftgroup.state import State, become_follower, enter_term
 from quorate.raftgroup.types import NOBODY, Message, MessageKind, Role, Term
 
 QUICK_PREVOTES: Final = 8
@@ -120,8 +121,21 @@ def on_pre_vote(s: State, m: Message) -> None:
     """Answers a pre-vote. A grant repeats the term asked for, a refusal has the replica's own."""
     free = m.term > s.term or s.vote == m.sender or (s.vote == NOBODY and s.leader == NOBODY)
     granted = free and _up_to_date(s, m)
+    if not granted and s.id not in s.voters:
+        _tell_removal(s, m)
+        return
     s.messages.append(Message(
         MessageKind.PRE_VOTE_REPLY, s.id, m.sender, m.term if granted else s.term, reject=not granted,
+    ))
+
+
+def _tell_removal(s: State, m: Message) -> None:
+    """Refuses, and names an entry that is committed. This replica is no voter any more, so it will not stand
+    itself. The candidate may not know yet that it can do without it."""
+    index = min(s.commit, m.index)
+    s.messages.append(Message(
+        MessageKind.PRE_VOTE_REPLY, s.id, m.sender, Term(max(s.term, m.term - 1)), reject=True, commit=index,
+        log_term=s.log.term(index) or Term(0),
     ))
 
 
@@ -149,6 +163,8 @@ def _up_to_date(s: State, m: Message) -> bool:
 
 def on_pre_vote_reply(s: State, m: Message) -> None:
     """Starts an election once a quorum would vote for this replica."""
+    if m.commit > s.commit and s.log.term(m.commit) == m.log_term:
+        s.commit = m.commit
     if s.role != Role.PRE_CANDIDATE or not (m.reject or m.term == s.term + 1):
         return
     s.prevotes[m.sender] = not m.reject

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from quorate.raftgroup.ordering import send
 from quorate.raftgroup.resting import may_follower_rest
-from quorate.raftgroup.state import State, become_follower, send
+from quorate.raftgroup.state import State, become_follower
 from quorate.raftgroup.types import NOBODY, Entry, Index, InvariantViolation, Message, MessageKind, Role
 
 

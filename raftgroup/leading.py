@@ -4,10 +4,11 @@
 from __future__ import annotations
 
 from quorate.raftgroup.log import ENTRY_BYTES
+from quorate.raftgroup.ordering import send
 from quorate.raftgroup.progress import Progress, ProgressState
 from quorate.raftgroup.quorum import joint_index
 from quorate.raftgroup.read_rounds import ROUNDS_MAX
-from quorate.raftgroup.state import State, install_members, send
+from quorate.raftgroup.state import State, install_members
 from quorate.raftgroup.types import (
     NOBODY,
     Entry,
@@ -199,7 +200,10 @@ def _ask_empty(s: State, p: Progress) -> None:
     """
     previous = Index(p.next - 1)
     term = s.log.term(previous)
-    if term is not None:
+    if term is None:  # What is on its way may be lost, and the log no longer has it.
+        p.need_snapshot()
+        s.may_need_snapshot = True
+    else:
         p.waiting = p.state == ProgressState.PROBE
         send(s, Message(
             MessageKind.APPEND, s.id, p.id, s.term, index=previous, log_term=term, commit=s.commit,

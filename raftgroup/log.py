@@ -23,7 +23,8 @@ class Log:
     """
 
     __slots__ = (
-        "_reader", "_tail", "_tail_bytes", "_tail_bytes_max", "last", "last_term", "offset", "unwritten",
+        "_reader", "_tail", "_tail_bytes", "_tail_bytes_max", "keeps_tail", "last", "last_term", "offset",
+        "unwritten",
     )
 
     def __init__(self, reader: LogReader, tail_bytes_max: int) -> None:
@@ -35,6 +36,8 @@ class Log:
         self.last_term = reader.term(self.last)
         self.offset = Index(self.last + 1)
         self.unwritten = self.offset
+        self.keeps_tail = False
+        """Whether nothing may leave memory: the store may have other entries of the same index and term."""
 
     def first(self) -> Index:
         """Index of the first entry that was not cut away."""
@@ -51,7 +54,7 @@ class Log:
         return self._reader.term(Index(index))
 
     def append(self, entry: Entry) -> None:
-        """Appends an entry of the leader's own."""
+        """Appends an entry that is known to follow the last one."""
         self._tail.append(entry)
         self._tail_bytes += len(entry.data) + ENTRY_BYTES
         self.last = entry.index
@@ -142,7 +145,7 @@ class Log:
         while drop < droppable and size > goal:
             size -= len(tail[drop].data) + ENTRY_BYTES
             drop += 1
-        if not drop:
+        if not drop or self.keeps_tail:
             return
         last, reader = tail[drop - 1], self._reader
         if reader.last_index() < last.index:

@@ -16,8 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
+from quorate.raftgroup.ordering import hears_leader
 from quorate.raftgroup.quorum import joint_index
-from quorate.raftgroup.state import State, hears_leader
+from quorate.raftgroup.state import State
 from quorate.raftgroup.types import NOBODY, Index, ReplicaId, Role
 
 

@@ -6,11 +6,8 @@ The parts are modules of functions on a :class:`State`: ``election``, ``leading`
 
 from __future__ import annotations
 
-from typing import Final
-
-from quorate.raftgroup.log import Log
+from quorate.raftgroup.ordering import Common, random_timeout
 from quorate.raftgroup.progress import Progress
-from quorate.raftgroup.read_rounds import ReadRounds
 from quorate.raftgroup.types import (
     NOBODY,
     Config,
@@ -19,7 +16,6 @@ from quorate.raftgroup.types import (
     InvariantViolation,
     LogReader,
     Membership,
-    Message,
     Random,
     ReplicaId,
     Role,
@@ -27,55 +23,24 @@ from quorate.raftgroup.types import (
 )
 
 
-class State:
-    """Everything that a replica knows. Only its ``Replica`` refers to it."""
+class State(Common):
+    """Everything that a Raft replica knows. Only its ``Replica`` refers to it."""
 
     __slots__ = (
-        "acknowledge", "applied", "candidacy", "clock", "commit", "config", "elapsed", "failures", "handed",
-        "heartbeat_elapsed", "id", "incoming", "is_ahead", "last_change", "leader", "log",
-        "may_need_snapshot", "members_told", "membership", "messages", "messages_after_sync", "outgoing",
-        "own", "own_first", "peers",
-        "pending_membership", "prevotes", "progress", "quick_prevotes", "random", "reads", "rest_offer",
-        "role", "saved_commit", "saved_term", "saved_vote", "term", "term_unsynced", "timeout",
-        "transfer_elapsed", "transfer_term", "transferee", "uncommitted_bytes", "vote", "voters", "votes",
+        "acknowledge", "candidacy", "failures", "heartbeat_elapsed", "incoming", "is_ahead", "last_change",
+        "may_need_snapshot", "members_told", "outgoing", "own", "own_first", "peers", "pending_membership",
+        "prevotes", "progress", "quick_prevotes", "rest_offer", "transfer_term", "votes",
     )
 
     def __init__(
         self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
         applied: Index, config: Config, random: Random, unsynced: bool,
     ) -> None:
-        self.id: Final = replica_id
-        self.config = config
-        self.random: Final = random
-        self.log: Final = Log(log, config.tail_bytes_max)
-        self.reads: Final = ReadRounds()
-        self.clock = 0
-
-        # The hard state, and what of it was last handed over for writing.
-        self.term = self.saved_term = hard_state.term
-        self.vote = self.saved_vote = hard_state.vote
-        self.commit = Index(max(hard_state.commit, applied))
-        self.saved_commit = hard_state.commit
+        super().__init__(replica_id, membership, hard_state, log, applied, config, random, unsynced)
         self.last_change = self.log.last
         """No entry after this one that was handed over for writing changes the membership."""
-        self.term_unsynced = unsynced
-        """The term may not be durable yet, so messages of this term wait for a sync."""
-        self.applied = applied
-        self.handed = applied
-        """The last entry handed over for applying."""
-        if self.commit > self.log.last or self.term < self.log.last_term:
-            raise InvariantViolation(
-                f"replica {replica_id}: term {self.term} and commit {self.commit} do not fit a log that ends"
-                f" in {self.log.last_term}/{self.log.last}"
-            )
 
         # Elections.
-        self.role: int = Role.FOLLOWER
-        self.leader = NOBODY
-        self.elapsed = 0
-        """Ticks since the leader was heard or the campaign began; on a leader, since the last quorum check.
-        """
-        self.timeout = random.randrange(config.election_ticks, 2 * config.election_ticks)
         self.prevotes: dict[ReplicaId, bool] = {}
         self.votes: dict[ReplicaId, bool] = {}
         self.candidacy = Term(0)
@@ -110,29 +75,11 @@ class State:
         self.outgoing: tuple[Progress, ...] = ()
         self.may_need_snapshot = False
         """Whether some member may need a snapshot."""
-        self.uncommitted_bytes = 0
         self.pending_membership = Index(0)
         """A change of membership must wait until this entry is applied."""
         self.members_told = Index(0)
         """The first entry appended after the present membership took effect. Its messages tell that the
         membership is committed."""
-        self.transferee = NOBODY
-        self.transfer_elapsed = 0
-
-        self.membership = membership
-        self.voters = frozenset(membership.incoming + membership.outgoing)
-        self.messages: list[Message] = []
-        self.messages_after_sync: list[Message] = []
-
-
-def send(s: State, message: Message) -> None:
-    """Sends a message that depends only on the term: at once, unless the term is not durable yet."""
-    (s.messages_after_sync if s.term_unsynced else s.messages).append(message)
-
-
-def random_timeout(s: State) -> int:
-    """Ticks without a leader before a campaign (thesis, section 3.4)."""
-    return s.random.randrange(s.config.election_ticks, 2 * s.config.election_ticks)
 
 
 def enter_term(s: State, term: Term) -> None:
@@ -186,9 +133,3 @@ def install_members(s: State, *, heard: bool = False) -> None:
     s.peers = tuple(p for p in s.progress.values() if p.id != s.id)
     s.incoming = tuple(s.progress[member] for member in membership.incoming)
     s.outgoing = tuple(s.progress[member] for member in membership.outgoing)
-
-
-def hears_leader(s: State) -> bool:
-    """Whether a leader was heard recently, so that this replica must not help to replace it (thesis, section
-    4.2.3)."""
-    return s.leader != NOBODY and s.elapsed < s.config.election_ticks

@@ -27,6 +27,8 @@ class EntryKind:
     """A new leader's first entry."""
     MEMBERSHIP: Final = 2
     """An encoded :class:`Membership`, taking effect when applied."""
+    NO_OP: Final = 3
+    """Fills a place in the log for which NOPaxos has no entry."""
 
 
 class Entry:
@@ -58,6 +60,20 @@ class MessageKind:
     HEARTBEAT_REPLY: Final = 8
     TIMEOUT_NOW: Final = 9
     SNAPSHOT: Final = 10
+    # Those of NOPaxos, which also uses the last four; see ``nopaxos/__init__.py``.
+    SUSPECT: Final = 11
+    SUSPECT_REPLY: Final = 12
+    VIEW_REQUEST: Final = 13
+    VIEW_REPORT: Final = 14
+    FETCH: Final = 15
+    GAP_REQUEST: Final = 16
+    LOGGED: Final = 17
+    SUBMIT: Final = 18
+    """It and all later kinds may have entries, like APPEND."""
+    ORDERED: Final = 19
+    GAP_REPLY: Final = 20
+    COPY: Final = 21
+    FETCHED: Final = 22
 
 
 class Message:
@@ -69,7 +85,8 @@ class Message:
     kind             index       log_term   commit    further
     ===============  ==========  =========  ========  ====================================================
     PRE_VOTE, VOTE   last        its term   commit    ``context`` 1: a leadership transfer, leases ignored
-    .._REPLY                                          ``reject``
+    .._REPLY                                          ``reject``; a replica that is no voter adds a committed
+                                                      entry, in ``commit`` and ``log_term``
     APPEND           previous    its term   leader's  ``entries``
     APPEND_REPLY     last match             own       ``reject``: index is the refused previous index,
                                                       ``hint`` and ``log_term`` the follower's best guess

@@ -51,7 +51,8 @@ class DevCluster:
 
     def __init__(
         self, directory: Path, nodes: int, groups: int, *, tls: bool = False, reads_metrics: bool = False,
-        etcd: bool = False, grpc: bool = False, leaders: str = "spread",
+        etcd: bool = False, grpc: bool = False, leaders: str = "spread", ordering: str = "",
+        lost_percent: int = 0,
     ) -> None:
         """``etcd``: the nodes also serve clients of etcd, at :attr:`etcd_addresses`."""
         etcd_ports = range(_ETCD_PORTS, _ETCD_PORTS + nodes) if etcd else ()
@@ -65,11 +66,11 @@ class DevCluster:
             self._process: Final = subprocess.Popen(
                 [sys.executable, "-P", "-m", "quorate", "dev", "--nodes", f"{nodes}", "--port", f"{port}",
                  "--groups", f"{groups}", "--data", directory / "data", "--leaders", leaders,
-                 *(["--tls"] if tls else []),
+                 *(["--tls"] if tls else []), *(["--ordering", ordering] if ordering else []),
                  *(["--grpc", f"{port + _GRPC_PORTS}"] if grpc else []),
                  *(["--etcd", f"{port + _ETCD_PORTS}"] if etcd else [])],
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, text=True,
-                env=environment(), process_group=0,
+                env={**environment(), "QUORATE_LOSE_PERCENT": f"{lost_percent}"}, process_group=0,
             )
         self._lock: Final = threading.Lock()
         self._pids: Final[dict[str, int]] = {}
@@ -226,15 +227,18 @@ class QuorateSubject(_Quorate):
     def __init__(
         self, name: str, title: str, nodes: int | None = None, *, tls: bool = False,
         reads_metrics: bool = False, note: str = "", workloads: Iterable[str] = loader.WORKLOADS,
-        leaders: str = "spread",
+        leaders: str = "spread", ordering: str = "", lost_percent: int = 0,
     ) -> None:
         """``nodes``: a fixed number of nodes. ``tls``: all connections are encrypted. ``reads_metrics``: the
-        metrics of the first node are read all the time."""
+        metrics of the first node are read all the time. ``lost_percent``: of the messages between replicas.
+        """
         super().__init__(name, title, workloads, note)
         self._nodes: Final = nodes
         self._tls: Final = tls
         self._reads_metrics: Final = reads_metrics
         self._leaders: Final = leaders
+        self._ordering: Final = ordering
+        self._lost_percent: Final = lost_percent
 
     def version(self) -> str:
         """The version of server and client, and where the leaders are."""
@@ -245,7 +249,7 @@ class QuorateSubject(_Quorate):
         directory.mkdir(parents=True, exist_ok=True)
         cluster = DevCluster(
             directory, self._nodes or nodes, groups, tls=self._tls, reads_metrics=self._reads_metrics,
-            leaders=self._leaders,
+            leaders=self._leaders, ordering=self._ordering, lost_percent=self._lost_percent,
         )
         try:
             cluster.wait()
@@ -304,6 +308,15 @@ class EmbeddedSubject(_Quorate):
 QUORATE: Final = QuorateSubject("quorate", "Quorate")
 QUORATE_TOGETHER: Final = QuorateSubject(
     "quorate-together", "Quorate, one node leads", leaders="together", note="as `quorate dev` runs by default"
+)
+QUORATE_NOPAXOS: Final = QuorateSubject("quorate-nopaxos", "Quorate on NOPaxos", ordering="nopaxos")
+_LOSSY: Final = "each node drops 1 % of the messages that its replicas get"
+LOSSY: Final = (
+    QuorateSubject("quorate-lossy", "Quorate, 1 % lost", lost_percent=1, note=_LOSSY),
+    QuorateSubject(
+        "quorate-nopaxos-lossy", "Quorate on NOPaxos, 1 % lost", ordering="nopaxos", lost_percent=1,
+        note=_LOSSY,
+    ),
 )
 QUORATE_TLS: Final = QuorateSubject(
     "quorate-tls", "Quorate, TLS", tls=True,

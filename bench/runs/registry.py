@@ -9,10 +9,12 @@ from quorate.bench.peers.etcd_on_quorate import QUORATE_ETCD
 from quorate.bench.peers.go_clients import GO_CLIENTS
 from quorate.bench.peers.postgres_subjects import ON_POSTGRES
 from quorate.bench.runs.quorate_subject import (
+    LOSSY,
     QUORATE,
     QUORATE_ASYNCIO,
     QUORATE_EMBEDDED,
     QUORATE_METRICS,
+    QUORATE_NOPAXOS,
     QUORATE_ONE,
     QUORATE_TLS,
     QUORATE_TOGETHER,
@@ -22,11 +24,11 @@ from quorate.bench.runs.subjects import Subject
 
 _OWN: Final[tuple[Subject, ...]] = (
     QUORATE, QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD, QUORATE_ONE,
-    QUORATE_EMBEDDED, QUORATE_TOGETHER,
+    QUORATE_EMBEDDED, QUORATE_TOGETHER, QUORATE_NOPAXOS, *LOSSY,
 )
 SUBJECTS: Final = {subject.name: subject for subject in (*_OWN, *PEERS, *GO_CLIENTS, *ON_POSTGRES)}
 _SPECIAL: Final = tuple(
     subject.name for subject in (QUORATE_TLS, QUORATE_METRICS, QUORATE_ASYNCIO, QUORATE_UVLOOP, QUORATE_ETCD)
-) + tuple(subject.name for subject in (QUORATE_TOGETHER, *GO_CLIENTS, *ON_POSTGRES))
+) + tuple(subject.name for subject in (QUORATE_TOGETHER, QUORATE_NOPAXOS, *LOSSY, *GO_CLIENTS, *ON_POSTGRES))
 USUAL: Final = tuple(name for name in SUBJECTS if name not in _SPECIAL)
 """Those that are measured unless others are named."""

@@ -28,6 +28,7 @@ from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.ports.store import StoreDamaged
 from quorate.shards.system import levels
 from quorate.shards.system.levels import OWN_LEVELS, Levels
+from quorate.shards.system.orderings import RAFT
 from quorate.shards.system.placement import Founding
 from quorate.shards.system.records import level_record
 from quorate.shards.system.state import ClusterState
@@ -44,12 +45,13 @@ class Cluster(Computers[bytes, SimNode]):
     def __init__(
         self, heap: Heap, trace: Trace, seed: Seed, *, nodes: int, groups: int, replicas: int,
         release: Levels = OWN_LEVELS, machines: Mapping[str, Sequence[int]] | None = None,
+        ordering: str = RAFT,
     ) -> None:
         """``release``: the levels that the nodes know at first. ``machines``: the versions of users' state
         machines that all nodes have."""
         super().__init__(heap, trace, seed, nodes, start_ms=START_MS, loose=_is_loose)
         infos = tuple(_info(node) for node in self.nodes)
-        self.founding: Final = Founding(infos, groups, replicas, level=release.highest)
+        self.founding: Final = Founding(infos, groups, replicas, level=release.highest, ordering=ordering)
         self.releases: Final = dict.fromkeys(self.nodes, release)
         """The levels that each node's release knows."""
         self.ledgers: Final = Ledgers(self.disks)

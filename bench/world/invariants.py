@@ -9,13 +9,15 @@ what it promises.
 The ledger also has the group's memberships, one after the other. An entry must be durable on majorities of
 one that was in force, and any two that follow each other must have no majorities without a common voter. A
 destroyed replica never speaks again.
+
+The same holds for NOPaxos, except that a no-op may take the place of an entry that is not committed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import combinations
-from typing import NamedTuple, NoReturn, Protocol
+from typing import Final, NamedTuple, NoReturn, Protocol
 
 from xxhash import xxh3_64_intdigest
 
@@ -36,6 +38,12 @@ from quorate.raftgroup.types import (
     Role,
     Term,
 )
+
+_WITHOUT_PROMISE: Final = (
+    MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY, MessageKind.SUSPECT, MessageKind.SUSPECT_REPLY,
+)
+_EITHER: Final = -1
+"""The digest of an entry that was cut away before it was known whether a no-op has replaced it."""
 
 
 class ReplicaView(Protocol):
@@ -105,6 +113,7 @@ class GroupChecks:
         self.leaders: dict[Term, ReplicaId] = {}
         self._entries: dict[tuple[Index, Term], tuple[int, Term]] = {}
         """By index and term: the digest of the data, and the term of the preceding entry."""
+        self._no_ops: set[tuple[Index, Term]] = set()
         self._votes: dict[tuple[ReplicaId, Term], ReplicaId] = {}
         self._seen: dict[ReplicaId, _Seen] = {}
         self._sums: dict[Index, int] = {}
@@ -118,7 +127,9 @@ class GroupChecks:
         before = log.term(Index(entries[0].index - 1))
         for entry in entries:
             found = (_digest(entry), before)
-            if self._entries.setdefault((entry.index, entry.term), found) != found:
+            if entry.kind == EntryKind.NO_OP:
+                self._no_ops.add((entry.index, entry.term))
+            elif self._entries.setdefault((entry.index, entry.term), found) != found:
                 self.fail(f"log matching: two different entries {entry!r}, or one behind different ones")
             if entry.term < before:
                 self.fail(f"entry {entry!r} follows one of the later term {before}")
@@ -151,16 +162,16 @@ class GroupChecks:
         kind, sender, term = message.kind, message.sender, message.term
         if sender <= durable.tombstones.get(self.group, 0):
             self.fail(f"replica {sender} speaks after it was destroyed: {message!r}")
-        if kind in (MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY):
+        if kind in _WITHOUT_PROMISE:
             return
         state = durable.hard_states.get(self.group)
         if state is None or state.term < term:
             self.fail(f"replica {sender} speaks in term {term}, its disk would keep {state}")
-        if kind == MessageKind.VOTE:
+        if kind in (MessageKind.VOTE, MessageKind.VIEW_REQUEST):
             self._voted(sender, term, sender)
-        elif kind == MessageKind.VOTE_REPLY and not message.reject:
+        elif kind in (MessageKind.VOTE_REPLY, MessageKind.VIEW_REPORT) and not message.reject:
             self._voted(sender, term, message.receiver)
-            if state.term == term and state.vote != message.receiver:
+            if kind == MessageKind.VOTE_REPLY and state.term == term and state.vote != message.receiver:
                 self.fail(f"replica {sender} votes for {message.receiver}, its disk would keep {state}")
         elif kind == MessageKind.APPEND_REPLY and not message.reject and state.term == term:
             # One of an earlier term, which a refused write held back, tells of a log that a later leader may
@@ -202,7 +213,8 @@ class GroupChecks:
         the same write that first shows its entries as committed."""
         term, missing = log.term(log.base), []
         for index in range(log.base, len(self.ledger), -1):
-            digest, before = self._entries[Index(index), term]
+            is_unsure = (index, term) in self._no_ops
+            digest, before = (_EITHER, term) if is_unsure else self._entries[Index(index), term]
             missing.append(_Committed(term, digest, known_in))
             term = before
         for line in reversed(missing):
@@ -213,7 +225,7 @@ class GroupChecks:
         self.ledger.append(line)
         index = Index(len(self.ledger))
         following = self._changes.get((index, line.term))
-        if following is not None:
+        if following is not None and line.digest == self._entries[index, line.term][0]:
             before = self.memberships[-1][1]
             if not quorums_overlap(before, following):
                 self.fail(f"a majority of {following} may have no voter of {before}")
@@ -233,7 +245,7 @@ class GroupChecks:
                 self._enter(_Committed(entry.term, _digest(entry), replica.term))
             else:
                 line = self.ledger[index - 1]
-                if (line.term, line.digest) != (entry.term, _digest(entry)):
+                if line.term != entry.term or line.digest not in (_digest(entry), _EITHER):
                     self.fail(f"replica {replica.id} commits {entry!r}, {line.term}/{index} was committed")
         seen.verified = replica.commit
 
@@ -242,8 +254,7 @@ class GroupChecks:
         entry ``applied``: other replicas may have applied later ones."""
         kept = {
             disk.durable.replicas[self.group].identity.replica: True for disk in self._disks
-            if self.group in disk.durable.replicas
-            and disk.durable.log(self.group).holds(entry.index, entry.term)
+            if self.group in disk.durable.replicas and _keeps(disk.durable.log(self.group), entry)
         }
         for index, membership in reversed(self.memberships):
             if joint_vote(membership, kept) == Vote.WON:
@@ -358,6 +369,11 @@ def quorums_overlap(one: Membership, other: Membership) -> bool:
         and joint_vote(other, {voter: True for voter in voters if voter not in side}) == Vote.WON
         for size in range(1, len(voters)) for side in combinations(voters, size)
     )
+
+
+def _keeps(log: Log, entry: Entry) -> bool:
+    index = entry.index
+    return log.holds(index, entry.term) and (index <= log.base or log.entry(index).kind == entry.kind)
 
 
 def _digest(entry: Entry) -> int:

@@ -136,6 +136,7 @@ class World:
         cluster = Cluster(
             self.heap, self.trace, self.seed, nodes=setting.nodes, groups=setting.groups,
             replicas=setting.replicas, release=self._draw_release(), machines=machines,
+            ordering=setting.backend,
         )
         cluster.retired = self._node_retired
         return cluster

@@ -11,10 +11,13 @@ from quorate.bench.workloads.workload import Workload
 from quorate.bench.world.clock import Seed
 from quorate.bench.world.database.faults import ASYNC_FAILOVER, DATABASE_KINDS
 from quorate.bench.world.faults import CHANGES, KINDS, UPGRADE, USUAL, Kind
+from quorate.shards.system.orderings import NOPAXOS, RAFT
 
-RAFT: Final = "raft"
 POSTGRES: Final = "postgres"
-BACKENDS: Final[Mapping[str, Mapping[str, Kind]]] = {RAFT: KINDS, POSTGRES: DATABASE_KINDS}
+BACKENDS: Final[Mapping[str, Mapping[str, Kind]]] = {
+    RAFT: KINDS, NOPAXOS: {name: kind for name, kind in KINDS.items() if name != UPGRADE},
+    POSTGRES: DATABASE_KINDS,
+}
 """The kinds of faults of each back end."""
 TIMED: Final = frozenset({
     "lock", "election", "key", "presence", "reads", "semaphore", "read_write_lock", "group", "barrier",
@@ -81,6 +84,8 @@ class Setting:
         )
         if backend == RAFT:
             return setting
+        if backend == NOPAXOS:  # No former release knows it.
+            return replace(setting, backend=backend, faults=tuple(sorted(faults - {UPGRADE})))
         # Takeovers take seconds. Without asynchronous failovers, the processes are told that none loses data.
         left_out = {"clock_jump"} - faults | ({ASYNC_FAILOVER} if random.random() < 0.5 else set())
         return replace(
@@ -132,7 +137,7 @@ class Setting:
             raise ValueError(f"the fault {UPGRADE} begins with a release that does not know {new}")
         if self.replicas > self.nodes:
             raise ValueError(f"{self.replicas} replicas do not fit on {self.nodes} nodes")
-        if self.nodes < 2 and self.faults and self.backend == RAFT:
+        if self.nodes < 2 and self.faults and self.backend != POSTGRES:
             raise ValueError("faults need at least two nodes")
         if not self.sessions_ms or min(self.sessions_ms) < 100:
             raise ValueError("session timeouts are at least 100 ms")

@@ -42,6 +42,7 @@ from quorate.shards.peers.membership import decode_admission, encode_admission
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.store.directory import DirectoryRefused
 from quorate.shards.store.rocks import RocksStore, StoreSettings
+from quorate.shards.system.orderings import RAFT
 
 PATIENCE_S: Final = 30.0
 QUIET_S: Final = 2.0
@@ -85,7 +86,7 @@ def restore(path: Path, url: str, schema: str, groups: int | None) -> tuple[Summ
         _check_unused(journal)  # Before the backup is read, which may take minutes.
         store, store_id = place.new_store(), secrets.token_bytes(16)
         # The number of replicas stays as it is, for the way back to Raft.
-        summary, restored, admission = fill(path, store, NODE_NAME, store_id, Wishes(groups))
+        summary, restored, admission = fill(path, store, NODE_NAME, store_id, Wishes(groups, ordering=RAFT))
         finish(journal.create(Record(1, bytes(16), restored.cluster_id, 0, UNFINISHED)))
         writer = finish(seize(journal, _check_unused(journal) or finish(journal.look())))
         finish(replace(writer, Cache(store, Identity(store_id, LEVEL, admission)), restored.cluster_id))

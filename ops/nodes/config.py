@@ -34,6 +34,8 @@ from quorate.shards.process.logs import log
 
 Leaders = Literal["spread", "together"]
 """Whether each node leads a share of the groups, or one node leads them all."""
+OrderingName = Literal["raft", "nopaxos"]
+"""The protocol that orders the logs of the data groups."""
 Failover = Literal["checked", "lossless"]
 """Whether a failover of the database may have lost writes."""
 TAKEOVER_S: Final = 2.0
@@ -97,6 +99,7 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     groups: int | None = None
     replicas: int | None = None
     leaders: Leaders | None = None
+    ordering: OrderingName | None = None
     tls_cert: str | None = None
     tls_key: str | None = None
     tls_ca: str | None = None
@@ -169,6 +172,7 @@ class Settings:
     grpc: Address | None = None
     database: DatabaseConfig | None = None
     """The database that keeps the data; then ``data`` means nothing. None: the nodes' disks keep it."""
+    ordering: OrderingName | None = None
     leaves: bool = False
     """Whether the node asks the cluster to remove it, since its computer is to run fewer processes."""
 
@@ -256,7 +260,7 @@ def settings(options: Options) -> Settings:
         None if options.audit is None else Path(options.audit).expanduser(), bool(options.tracing),
         bool(options.allow_token_only),
         _within(options.cache_mib, CACHE_MIB_DEFAULT, CACHE_MIB_MAX, "cache-mib"), etcd_settings(options),
-        grpc, database,
+        grpc, database, options.ordering,
     )
 
 
@@ -267,7 +271,7 @@ def _database(options: Options) -> DatabaseConfig | None:
             if getattr(options, flag) is not None:
                 raise Failure(f"--{flag.replace('_', '-')} needs --database")
         return None
-    for flag in ("cluster", "join", "peer", "spare", "replicas", "leaders"):
+    for flag in ("cluster", "join", "peer", "spare", "replicas", "leaders", "ordering"):
         if getattr(options, flag) not in (None, False):
             raise Failure(
                 f"--{flag} is for Raft nodes; with --database, the database keeps the only copy, and each "

@@ -22,7 +22,7 @@ import trio
 
 from quorate.ops.cli.exits import DONE, FAILED, INTERRUPTED, USAGE, Failure, leaf, notice, one_line
 from quorate.ops.cli.signals import ENDING, describe_exit, keep_exit_codes, received
-from quorate.ops.nodes.config import Leaders
+from quorate.ops.nodes.config import Leaders, OrderingName
 from quorate.ops.nodes.supervisor import PAUSE_S, Ended, Event, Ready, Service, Started, supervise
 from quorate.primitives.errors import QuorateError
 from quorate.router.client.client import connect
@@ -83,6 +83,7 @@ class DevOptions:
     """More flags of ``quorate serve`` about clients of etcd."""
     grpc: int | None = None
     """The first node's port for the gRPC API; None: there is none."""
+    ordering: OrderingName | None = None
 
 
 def place(options: DevOptions, directory: Path, number: int, *, joined: bool = False) -> DevNode:
@@ -117,7 +118,7 @@ def command(node: DevNode, options: DevOptions) -> list[str]:
     replicas = [] if options.replicas is None else ["--replicas", str(options.replicas)]
     return [
         *program, "--cluster", cluster, "--groups", str(options.groups), *replicas,
-        "--leaders", options.leaders,
+        "--leaders", options.leaders, *(("--ordering", options.ordering) if options.ordering else ()),
     ]
 
 

@@ -24,9 +24,12 @@ from quorate.shards.node.node import RunningNode, run_node
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.process.config import NodeConfig, NodeFailed, NodeRemoved, StartError
 from quorate.shards.process.faults import keep_running
+from quorate.shards.process.logs import log
 
 ROLE_S: Final = 0.1
 """How often a process on a database checks whether its role has changed."""
+
+LOST_PERCENT_MAX: Final = 20
 
 
 def node_config(settings: Settings) -> NodeConfig:
@@ -41,7 +44,7 @@ def node_config(settings: Settings) -> NodeConfig:
     return NodeConfig(
         name=settings.name, data=settings.data, listen=settings.listen, peer=settings.peer,
         admin=settings.admin, health=settings.health, etcd=settings.etcd, advertise=settings.advertise,
-        cluster=settings.cluster, join=settings.join, grpc=settings.grpc,
+        cluster=settings.cluster, join=settings.join, grpc=settings.grpc, ordering=settings.ordering,
         spare=settings.spare, labels=settings.labels, machines=settings.machines, groups=settings.groups,
         replicas=settings.replicas, together=settings.leaders == "together", tls=settings.tls,
         allows_plaintext=settings.allows_plaintext, clients_per_address=settings.clients_per_address,
@@ -49,9 +52,19 @@ def node_config(settings: Settings) -> NodeConfig:
         accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth, etcd_settings=for_etcd,
         engine=EngineSettings(
             slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth,
-            leaves=settings.leaves,
+            leaves=settings.leaves, lost_ppm=_lost_ppm(),
         ),
     )
+
+
+def _lost_ppm() -> int:
+    """How many of a million messages between replicas the node drops, for a measurement. Raises Failure."""
+    text = os.environ.get("QUORATE_LOSE_PERCENT") or "0"
+    if not (text.isascii() and text.isdigit() and int(text) <= LOST_PERCENT_MAX):
+        raise Failure(f"QUORATE_LOSE_PERCENT={text}: expected a whole number from 0 to {LOST_PERCENT_MAX}")
+    if int(text):
+        log.warning("this node drops messages on purpose", variable="QUORATE_LOSE_PERCENT", percent=int(text))
+    return int(text) * 10_000
 
 
 async def run(

@@ -16,6 +16,7 @@ from quorate.shards.balancing.planner import spare_after_s
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.levels import OWN_LEVELS, Levels
+from quorate.shards.system.orderings import ordering_of
 from quorate.shards.system.state import Setting
 
 ADDRESSES_SHOWN_MAX: Final = 20
@@ -67,6 +68,7 @@ class Status:
             "cluster": None if shard_map is None else shard_map.cluster_id.hex(),
             "map_version": None if shard_map is None else shard_map.version,
             "level": None if cluster is None else cluster.level,
+            "ordering": None if cluster is None else ordering_of(cluster),
             "spare_after_s": None if cluster is None else spare_after_s(cluster),
             "nodes": [] if shard_map is None else list(map(self._describe_node, shard_map.nodes.values())),
             **self._figures(),

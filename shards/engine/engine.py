@@ -156,7 +156,7 @@ class Engine:
         self._dispatch: Final = self._serving.dispatch
         self._sections: Final = PeerSections(
             here, self.disk, self._presence.lives, self.snapshots.on_part, self.snapshots.on_reply,
-            self._dispatch.section,
+            self._dispatch.section, settings.lost_ppm, random,
         )
 
         self._proposals: Final[dict[int, Callable[[int, bytes], object]]] = {}
@@ -178,7 +178,7 @@ class Engine:
     def start(self) -> None:
         """Loads every replica from the store. Raises ``StoreDamaged``."""
         self.snapshots.clean(self._replicas.start())
-        if self.formed and self.placement.refresh(self.groups[SYSTEM_GROUP].applier):
+        if self.cluster is not None:
             self._state_changed(self._clock.monotonic_ms())
 
     def form(self, founding: Founding) -> None:

@@ -10,23 +10,26 @@ from quorate.raftgroup.types import Message, MessageKind
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups
 from quorate.shards.messages.wire import SECTION_HEADER_BYTES, SectionKind, decode_beats, raft_at, section_end
-from quorate.shards.ports.surroundings import Disk, Shortage
+from quorate.shards.ports.surroundings import Disk, RandomSource, Shortage
 from quorate.shards.snapshots.wire import Reply, decode_reply, decode_snapshot
 
 
 class PeerSections:
     """Takes frames of sections from peers."""
 
-    __slots__ = ("_disk", "_groups", "_lives", "_others", "_take_part", "_take_reply")
+    __slots__ = ("_disk", "_groups", "_lives", "_lost_ppm", "_others", "_random", "_take_part", "_take_reply")
 
     def __init__(
         self, groups: Groups, disk: Disk, lives: Callable[[NodeId], None],
         take_part: Callable[[int, NodeId, GroupDriver, Message, bytes], None],
         take_reply: Callable[[int, NodeId, Reply], None],
-        others: Callable[[int, NodeId, int, bytes], object],
+        others: Callable[[int, NodeId, int, bytes], object], lost_ppm: int, random: RandomSource,
     ) -> None:
         """``lives`` takes a node's sign of life, ``take_part`` a part of a snapshot, ``take_reply`` the reply
-        to one, and ``others`` the sections that are about neither consensus nor snapshots."""
+        to one, and ``others`` the sections that are about neither consensus nor snapshots. ``lost_ppm``: see
+        ``EngineSettings``."""
+        self._lost_ppm: Final = lost_ppm
+        self._random: Final = random
         self._groups: Final = groups
         self._disk: Final = disk
         self._lives: Final = lives
@@ -64,6 +67,8 @@ class PeerSections:
         if driver is not None and message.receiver == driver.replica.id:
             if self._disk.shortage and self._lacks_space_for(message):
                 return
+            if self._lost_ppm and self._random.randrange(0, 1_000_000) < self._lost_ppm:
+                return
             nodes = driver.leadership.nodes
             if message.sender not in nodes:  # Group 0's state here is older than that replica.
                 nodes[message.sender] = node
@@ -72,8 +77,8 @@ class PeerSections:
 
     def _lacks_space_for(self, message: Message) -> bool:
         """Whether to drop the message, as the network might: the leader sends entries again."""
-        if message.kind == MessageKind.APPEND:
-            return bool(message.entries) and self._disk.shortage == Shortage.SEVERE
+        if message.entries:
+            return self._disk.shortage == Shortage.SEVERE
         return message.kind == MessageKind.TIMEOUT_NOW
 
     def _snapshot(self, now_ms: int, node: NodeId, payload: bytes) -> None:

@@ -100,7 +100,7 @@ class Registration:
         salt = self._settings.salt or self._random.randbytes(16)
         return found_record(
             cluster_id, salt, founding.groups, founding.replicas, list(founding.nodes),
-            together=founding.together, level=max(founding.level, LEVEL_MIN),
+            together=founding.together, level=max(founding.level, LEVEL_MIN), ordering=founding.ordering,
         )
 
     def _tell(self) -> None:

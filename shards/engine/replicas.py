@@ -15,7 +15,6 @@ from quorate.primitives.host.applier import Applier, ApplierLimits
 from quorate.primitives.host.levels import Levels
 from quorate.primitives.host.tables import CacheBudget
 from quorate.primitives.wire.ids import SLOTS, SYSTEM_GROUP, GroupId, NodeId
-from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import Config, ReplicaId
 from quorate.shards.engine.elections import PREFERRED_MS
 from quorate.shards.group.group_driver import GroupDriver
@@ -24,6 +23,7 @@ from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.ports.store import ReplicaIdentity, Store, StoredReplica
 from quorate.shards.ports.surroundings import Clock, RandomSource
 from quorate.shards.store.store_writer import StoreWriter
+from quorate.shards.system.orderings import open_replica
 from quorate.shards.system.placement import Founding, MissingReplica, Placement
 
 _LIMITS: Final = ApplierLimits()
@@ -79,7 +79,9 @@ class Replicas:
         """
         replicas = list(self._store.replicas())
         for stored in replicas:
-            self.open(stored)
+            driver = self.open(stored)
+            if driver.group == SYSTEM_GROUP:  # It comes first, and knows the protocol of the others.
+                self._placement.refresh(driver.applier)
         return replicas
 
     def form(self, founding: Founding) -> None:
@@ -104,9 +106,9 @@ class Replicas:
         hard_state = stored.hard_state
         if hard_state.commit < stored.applied:  # The saved commit index may trail.
             hard_state = hard_state._replace(commit=stored.applied)
-        replica = Replica(
-            stored.identity.replica, stored.membership, hard_state, self._store.log(group), stored.applied,
-            self.config, self._random, unsynced=former is not None,
+        replica = open_replica(
+            self._placement.ordering(group), stored.identity.replica, stored.membership, hard_state,
+            self._store.log(group), stored.applied, self.config, self._random, unsynced=former is not None,
         )
         nodes = self._placement.nodes_of(group)
         driver = GroupDriver(
@@ -139,6 +141,8 @@ class Replicas:
         """Creates replicas. Everything that they start from is written at once, before they send anything."""
         batch = self._writer.batch()
         created: list[GroupDriver] = []
+        if wanted and self._placement.names_ordering and self._groups[SYSTEM_GROUP].applying.is_dirty:
+            self._groups[SYSTEM_GROUP].flush(batch)  # So that the next start knows their protocol.
         for stored, slots, _ in wanted:
             driver = self.open(stored)
             driver.applier.initialize(slots)

@@ -211,6 +211,8 @@ class Applying:
                 self._apply_entry(entry, now_ms, out)
                 budget -= TIMER_ROW_COST * (self.applier.timer_rows - timer_rows)
                 out.answer_early()
+            elif entry.kind == EntryKind.NO_OP:
+                self.waiters.no_ops += entry.term == led_term
             elif entry.kind != EntryKind.EMPTY:
                 membership = self._membership(entry)
             elif entry.term == led_term:

@@ -24,7 +24,7 @@ from quorate.primitives.wire.records import (
     level_of_entry,
 )
 from quorate.raftgroup.membership import encode_membership, leave_joint
-from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import (
     Entry,
     EntryKind,
@@ -65,7 +65,7 @@ class GroupDriver:
     """A replica of one group, with its state machine and the requests that wait."""
 
     def __init__(
-        self, node: NodeId, stored: StoredReplica, replica: Replica, applier: Applier | None,
+        self, node: NodeId, stored: StoredReplica, replica: Ordering, applier: Applier | None,
         store: TimedGroups, nodes: dict[ReplicaId, NodeId], former: GroupDriver | None = None,
         turns: TimerTurns | None = None, opener: StateOpener | None = None, levels: Levels | None = None,
     ) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import NodeId
 from quorate.primitives.wire.records import U32, encode_answer
-from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import Index, ReplicaId, Role, Term
 
 TRANSFER_LAG_ENTRIES: Final = 256
@@ -19,7 +19,7 @@ class Leadership:
 
     __slots__ = ("_replica", "inherited", "nodes", "term")
 
-    def __init__(self, replica: Replica, nodes: dict[ReplicaId, NodeId]) -> None:
+    def __init__(self, replica: Ordering, nodes: dict[ReplicaId, NodeId]) -> None:
         self._replica: Final = replica
         self.nodes = nodes
         """The node of each replica, as group 0 places them."""

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from quorate.primitives.wire.ids import GROUP_SLOT, NodeId
 from quorate.primitives.wire.records import Query
-from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import Index
 from quorate.shards.ports.requests import Origin
 
@@ -86,7 +86,7 @@ class LinearizableReads:
         """Whether any read or question waits."""
         return bool(self._asking or self.freshness_checks or self._rounds or self._proofs or self._serving)
 
-    def begin(self, replica: Replica) -> None:
+    def begin(self, replica: Ordering) -> None:
         """Adds everything that waits to the next ReadIndex round of ``replica``, which leads."""
         if self._asking:
             context = replica.read()

@@ -17,7 +17,7 @@ from collections.abc import Container, Iterator
 from typing import Final
 
 from quorate.primitives.wire.records import Command, CommandBatch, Move, Record, Type, encode_entry
-from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import Index
 from quorate.shards.ports.requests import Origin, ProposedEntry
 
@@ -41,7 +41,7 @@ Proposal = tuple[bytes, Record, Origin]
 class Waiters:
     """The requests of one group that wait for an entry, or for a deferred reply."""
 
-    __slots__ = ("_attending", "_deferred", "_entries", "_synced")
+    __slots__ = ("_attending", "_deferred", "_entries", "_synced", "no_ops")
 
     def __init__(self) -> None:
         self._entries: dict[Index, ProposedEntry] = {}
@@ -50,6 +50,8 @@ class Waiters:
         """Likewise the ATTENDs of holders. They do not count as calls that wait."""
         self._synced = Index(0)
         """The last entry that this node is known to have on disk."""
+        self.no_ops = 0
+        """Applied no-ops of this leader's term. The indexes of proposals do not count them."""
 
     def add(self, index: Index, entry: ProposedEntry) -> None:
         """Remembers the requests of the entry proposed at ``index``."""
@@ -57,7 +59,7 @@ class Waiters:
 
     def synced(self, last: Index, now_us: int) -> None:
         """Notes when this node had the entries up to ``last`` on disk."""
-        index = last
+        index = last = Index(last - self.no_ops)
         while index > self._synced:
             entry = self._entries.get(index)
             if entry is None:
@@ -68,7 +70,7 @@ class Waiters:
 
     def pop(self, index: Index) -> ProposedEntry | None:
         """Returns what was proposed at ``index``, where a committed entry is about to be applied."""
-        return self._entries.pop(index, None)
+        return self._entries.pop(Index(index - self.no_ops), None)
 
     def add_deferred(self, number: int, command: Command, origin: Origin) -> None:
         """Remembers a command that was applied and will be answered later. ``number`` is that of its
@@ -133,6 +135,7 @@ class Waiters:
             found.extend(self.pop_session(number))
         self._entries.clear()
         self._synced = Index(0)
+        self.no_ops = 0
         return found
 
 
@@ -176,7 +179,7 @@ class Proposals:
         self._bytes = sum(len(data) for data, _, _ in prepared)
 
     def enter(
-        self, replica: Replica, log_time_ms: int, waiters: Waiters, now_us: int = 0, level: int = 0
+        self, replica: Ordering, log_time_ms: int, waiters: Waiters, now_us: int = 0, level: int = 0
     ) -> None:
         """Proposes as many entries as ``replica`` takes, and hands their requests to ``waiters``. ``now_us``:
         when the records arrived that are new since the last call. ``level``: that of the entries, or 0."""

@@ -9,7 +9,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.applier import Applier
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.records import Query, encode_answer, encode_query
-from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.ordering import Ordering
 from quorate.shards.group.applying import Applying
 from quorate.shards.group.follower_reads import AHEAD, UNPROVEN, FollowerReads, ReadDecision
 from quorate.shards.group.held import HeldRequests
@@ -44,7 +44,7 @@ class Reads:
     )
 
     def __init__(
-        self, group: GroupId, node: NodeId, replica: Replica, leadership: Leadership, applying: Applying,
+        self, group: GroupId, node: NodeId, replica: Ordering, leadership: Leadership, applying: Applying,
         leases: LeaderLeases, follower: FollowerReads,
     ) -> None:
         """``node``: the one that this replica is on."""

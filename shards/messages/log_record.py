@@ -21,7 +21,7 @@ _KIND_AT: Final = 20
 RECORD_OVERHEAD_BYTES: Final = _CRC_BYTES + _HEAD.size
 """Size of a record without the entry's data."""
 
-_KIND_MAX: Final = EntryKind.MEMBERSHIP
+_KIND_MAX: Final = EntryKind.NO_OP
 
 
 def encode_record(entry: Entry) -> bytes:

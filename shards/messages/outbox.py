@@ -32,7 +32,8 @@ a quarter of them."""
 _URGENT = frozenset(
     (
         MessageKind.PRE_VOTE, MessageKind.PRE_VOTE_REPLY, MessageKind.VOTE, MessageKind.VOTE_REPLY,
-        MessageKind.TIMEOUT_NOW,
+        MessageKind.TIMEOUT_NOW, MessageKind.SUSPECT, MessageKind.SUSPECT_REPLY, MessageKind.VIEW_REQUEST,
+        MessageKind.VIEW_REPORT,
     )
 )
 

@@ -104,7 +104,7 @@ _WITHDRAWN: Final = struct.Struct(">q")
 BEATS: Final = frozenset((MessageKind.HEARTBEAT, MessageKind.HEARTBEAT_REPLY))
 """Kinds of messages that share a HEARTBEATS section."""
 _FIRST_KIND: Final = MessageKind.PRE_VOTE
-_LAST_KIND: Final = MessageKind.SNAPSHOT
+_LAST_KIND: Final = MessageKind.FETCHED
 _NO_ENTRIES: Final[tuple[Entry, ...]] = ()
 
 
@@ -196,9 +196,11 @@ def raft_at(data: bytes, at: int, end: int) -> tuple[GroupId, Message]:
     if not _FIRST_KIND <= kind <= _LAST_KIND or flags > 1:
         raise ProtocolError(f"a Raft message of unknown kind {kind}, flags {flags}")
     if count:
-        if kind != MessageKind.APPEND:
+        if kind != MessageKind.APPEND and kind < MessageKind.SUBMIT:
             raise ProtocolError(f"entries in a Raft message of kind {kind}")
         entries = _entries(data, at + RAFT_BYTES, end, u64_at(data, at + _INDEX_AT), count)
+    elif kind == MessageKind.COPY:
+        raise ProtocolError("a copy of a log without entries")
     elif end - at == RAFT_BYTES:
         entries = _NO_ENTRIES
     else:

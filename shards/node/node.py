@@ -79,6 +79,7 @@ from quorate.shards.process.tuning import GC_THRESHOLDS, raise_descriptor_limit
 from quorate.shards.store.forks import close_in_children, keep_in_children
 from quorate.shards.system.access import NO_ACCESS, Access
 from quorate.shards.system.levels import OWN_LEVELS
+from quorate.shards.system.orderings import RAFT, ordering_of
 from quorate.shards.system.state import ClusterState
 
 if TYPE_CHECKING:
@@ -214,6 +215,12 @@ async def _run(
         process=itself, audit=audit, state_changed=follower.follow, level_raised=follower.raise_level,
     )
     engine.start()
+    if engine.cluster is not None and config.ordering not in (None, ordering_of(engine.cluster)):
+        log.warning(
+            "the protocol was fixed when the cluster was founded; --ordering changes nothing: use `quorate "
+            "snapshot save`, and `quorate snapshot restore --ordering`",
+            ordering=ordering_of(engine.cluster), asked=config.ordering,
+        )
     own = NodeInfo(
         node, config.name, address_text(config.advertise), address_text(config.cluster[config.name]),
         directory.store_id,
@@ -565,7 +572,7 @@ def _started(config: NodeConfig, founding: Mapping[str, bytes] | None, engine: E
     cluster = tuple(sorted(addresses.items()))
     return Started(
         config.name, address_text(config.advertise), dict(cluster)[config.name], cluster, config.groups,
-        config.replicas, config.together, str(config.data),
+        config.replicas, config.together, str(config.data), config.ordering or RAFT,
     )
 
 

@@ -61,6 +61,8 @@ class Wishes(NamedTuple):
     """Number of groups. None: as in the backup."""
     replicas: int | None = None
     """Replicas of each group. None: as in the backup."""
+    ordering: str | None = None
+    """The protocol of the data groups. None: as in the backup."""
 
 
 class Restored(NamedTuple):
@@ -190,6 +192,8 @@ class Restoring:
         records = [setting_record(Setting.PAUSED, None)]
         if wishes.replicas is not None:
             records.append(setting_record(Setting.REPLICAS, wishes.replicas))
+        if wishes.ordering is not None:
+            records.append(setting_record(Setting.ORDERING, wishes.ordering))
         if wishes.groups is not None:
             records += self._resize(state, wishes.groups)
         self._apply(applier, records)

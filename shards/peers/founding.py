@@ -8,8 +8,8 @@ So a store can be part of one cluster at most: it announces one set only, and a 
 
 A store that is not in the set never takes part. This excludes a node whose directory was emptied: if its new
 store voted under the old name, it could undo votes and writes that the old store had acknowledged. Nodes that
-were started with different ``--cluster``, ``--groups``, ``--replicas`` or ``--leaders`` do not found a
-cluster either.
+were started with different ``--cluster``, ``--groups``, ``--replicas``, ``--leaders`` or ``--ordering`` do
+not found a cluster either.
 
 The rules are a state machine without input or output; :class:`FoundingRecord` keeps what must be durable.
 """
@@ -27,6 +27,7 @@ from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import decode_items
 from quorate.shards.ports.store import StoreDamaged
 from quorate.shards.system.levels import OWN_LEVELS, Levels
+from quorate.shards.system.orderings import RAFT
 from quorate.shards.system.placement import LEVEL_UNKNOWN, Founding
 
 _NO_ADMISSION: Final = (
@@ -95,6 +96,7 @@ class Started(NamedTuple):
     """Whether one node leads all groups."""
     data: str
     """The node's directory, for messages."""
+    ordering: str = RAFT
 
 
 class Statement(NamedTuple):
@@ -116,6 +118,7 @@ class Statement(NamedTuple):
     age_ms: int
     """Time since the process started. If two nodes were started differently, the younger one stops."""
     together: bool = False
+    ordering: str = RAFT
 
 
 class Compatibility(NamedTuple):
@@ -137,7 +140,8 @@ ACCEPTED: Final = Compatibility(False, False, "")
 
 def encode_statement(statement: Statement) -> bytes:
     """A FOUNDING frame."""
-    return frame(PeerFrameKind.FOUNDING, pack(_listed(statement)[: None if statement.together else -1]))
+    further = 2 if statement.ordering != RAFT else int(statement.together)
+    return frame(PeerFrameKind.FOUNDING, pack(_listed(statement)[: len(_TYPES) + further]))
 
 
 def _listed(value: Any) -> Any:
@@ -145,13 +149,13 @@ def _listed(value: Any) -> Any:
 
 
 _TYPES: Final = [str, bytes, str, str, list, int, int, list, bool, list, int]
-"""Types of a statement's items. The last field, ``together``, is only sent if it is true."""
+"""Types of a statement's items. ``together`` and ``ordering`` are only sent as far as they are set."""
 
 
 def decode_statement(payload: bytes) -> Statement:
     """The statement in a FOUNDING frame. Raises :class:`ProtocolError`."""
     items = decode_items(payload)
-    types = [*_TYPES, bool] if len(items) > len(_TYPES) else _TYPES
+    types = [*_TYPES, bool, str][: max(len(items), len(_TYPES))]
     if [type(item) for item in items] != types:
         raise ProtocolError("malformed founding statement")
     items[4], items[7], items[9] = _pairs(items[4], str), _pairs(items[7], bytes), _pairs(items[9], str)
@@ -244,6 +248,7 @@ def _difference(one: Statement, other: Statement) -> str:
         ("--groups", first.groups, second.groups),
         ("--replicas", first.replicas, second.replicas),
         ("--leaders", leaders_text(first.together), leaders_text(second.together)),
+        ("--ordering", first.ordering, second.ordering),
     ):
         if left != right:
             return (
@@ -321,7 +326,7 @@ class Founder:
         return Statement(
             started.name, self._record.store_id, started.client_address, started.peer_address,
             started.cluster, started.groups, started.replicas, self.founding_set, self.formed,
-            tuple(sorted(self._clients.items())), age_ms, started.together,
+            tuple(sorted(self._clients.items())), age_ms, started.together, started.ordering,
         )
 
     def compare(self, theirs: Statement, age_ms: int) -> Compatibility:
@@ -365,7 +370,8 @@ class Founder:
         )
         highest = [self.levels[name].highest for name in self._names if name in self.levels]
         level = min(highest) if len(highest) == len(nodes) else LEVEL_UNKNOWN
-        return Founding(nodes, self._started.groups, self._started.replicas, self._started.together, level)
+        started = self._started
+        return Founding(nodes, started.groups, started.replicas, started.together, level, started.ordering)
 
     def node_of(self, name: str, store_id: bytes) -> NodeId:
         """The id of a founding node, by its name and store; 0 for any other node."""

@@ -29,6 +29,8 @@ class EngineSettings:
     had arrived proves that this node still leads."""
     leaves: bool = False
     """Whether the node asks the cluster to remove it."""
+    lost_ppm: int = 0
+    """For measurements: the node drops so many of a million messages that its replicas get."""
     tick_ms: int = 50
     """The unit of the groups' timeouts."""
     raft: Config = field(default_factory=_raft)

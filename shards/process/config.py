@@ -110,6 +110,8 @@ class NodeConfig:
     """Replicas of each data group, at most one for each founding node."""
     together: bool = False
     """Whether one node leads all groups, instead of an equal share for each node."""
+    ordering: str | None = None
+    """The protocol of a new cluster's data groups. None: Raft."""
     tls: Tls | None = None
     """The node's certificate and key, and the CA of the cluster. None: connections are not encrypted."""
     allows_plaintext: bool = False

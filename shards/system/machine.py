@@ -181,6 +181,8 @@ class SystemMachine(Machine):
         facts = _Facts(1, cluster_id, salt, next_replica, group_count + 1, replicas)
         if level > LEVEL_MIN:
             facts = _raised(ctx, facts, level)
+        if len(args) > 6:
+            ctx.table(SETTINGS).put(Setting.ORDERING.encode(), pack([args[6]]))
         _save(ctx, facts)
         return OK
 

@@ -16,6 +16,7 @@ from quorate.router.shardmap import NodeInfo
 from quorate.shards.ports.store import ReplicaIdentity, StoredReplica
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.machine import SystemMachine
+from quorate.shards.system.orderings import RAFT, ordering_of
 from quorate.shards.system.records import state_query
 from quorate.shards.system.state import ClusterState
 
@@ -36,6 +37,7 @@ class Founding(NamedTuple):
     """Whether one node should lead all groups, instead of an even share for each."""
     level: int = LEVEL_MIN
     """The highest feature level that all nodes know, or ``LEVEL_UNKNOWN``."""
+    ordering: str = RAFT
 
 
 class MissingReplica(NamedTuple):
@@ -112,6 +114,15 @@ class Placement:
         if isinstance(machine, SystemMachine):
             self._machine = machine
         return found
+
+    def ordering(self, group: GroupId) -> str:
+        """The protocol for a replica that opens here."""
+        return RAFT if group == SYSTEM_GROUP else ordering_of(self._cluster.state)
+
+    @property
+    def names_ordering(self) -> bool:
+        """Whether data groups have another protocol than a node assumes that lacks the state."""
+        return ordering_of(self._cluster.state) != ordering_of(None)
 
     def nodes_of(self, group: GroupId) -> dict[ReplicaId, NodeId]:
         """The nodes of the group's replicas, as far as known."""

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from quorate.primitives.levels import LEVEL_MIN
+from quorate.primitives.levels import LEVEL_MIN, LEVEL_OF_ORDERINGS
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId, PrimitiveId, Revision
 from quorate.primitives.wire.records import Internal, Query, Read, Type, encode_internal
@@ -24,6 +24,7 @@ from quorate.shards.system.access import (
     encode_token,
     encode_user,
 )
+from quorate.shards.system.orderings import RAFT
 from quorate.shards.system.state import Member, PlacedReplica
 
 SYSTEM_ID: Final = PrimitiveId(GROUP_SLOT, Revision(0))
@@ -78,11 +79,13 @@ def node_row(node: NodeInfo) -> list[Any]:
 
 def found_record(
     cluster_id: bytes, salt: bytes, groups: int, replicas: int, nodes: list[NodeInfo], *, together: bool,
-    level: int = LEVEL_MIN,
+    level: int = LEVEL_MIN, ordering: str = RAFT,
 ) -> bytes:
     """Encodes the record that founds a cluster, with ``groups`` data groups of ``replicas`` replicas each."""
     rows = [node_row(node) for node in nodes]
     extra: list[Any] = [together, level] if level > LEVEL_MIN else [True] if together else []
+    if ordering != RAFT:  # All founders have asked for it, so they know its level.
+        extra = [together, max(level, LEVEL_OF_ORDERINGS), ordering]
     return _record(SystemOp.FOUND, [cluster_id, salt, groups, replicas, *extra], pack(rows))
 
 

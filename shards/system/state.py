@@ -63,6 +63,8 @@ class Setting:
     TOGETHER: Final = "together"
     LEADER_ZONE: Final = "leader-zone"
     """The zone whose nodes should lead the groups."""
+    ORDERING: Final = "ordering"
+    """The protocol of the data groups, unless it is Raft; see ``orderings.py``."""
     TIMING: Final = "timing"
     """Election timeout and heartbeat interval, in milliseconds; see ``timing.py``."""
     SLOTS: Final = "slots"

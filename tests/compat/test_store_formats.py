@@ -16,6 +16,7 @@ from tests.compat import (
     state_of_level_8,
     state_of_level_9,
     state_of_level_10,
+    state_of_level_11,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -108,3 +109,9 @@ def test_a_computer_of_level_10_opens_with_the_groups_of_both_processes(tmp_path
     unpack(FIXTURES / "store_level_10.tar.xz", tmp_path)
     with state_of_level_10.serving(tmp_path / "data") as (_, client):
         state_of_level_10.check(client)
+
+
+def test_nodes_of_level_11_open_logs_with_no_ops_and_go_on_with_nopaxos(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_11.tar.xz", tmp_path)
+    with state_of_level_11.serving(tmp_path / "data") as (_, client):
+        state_of_level_11.check(client)

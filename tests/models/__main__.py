@@ -6,7 +6,7 @@ from __future__ import annotations
 import sys
 import time
 
-from tests.models import former_moved_lease, membership, moved_lease, slot_move
+from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -28,6 +28,8 @@ def main() -> int:
         "a single voter replaced twice": membership.initial(rules, {0}, {1}, {2}, terms=3, entries=9),
         "one of two voters replaced": membership.initial(rules, {0, 1}, {1, 2}, terms=4, entries=7),
         "one of three voters replaced": membership.initial(rules, {0, 1, 2}, {1, 2, 3}, terms=2, entries=5),
+        "NOPaxos, three slots in three views": nopaxos.initial(nopaxos.Rules(), nopaxos.Bounds(2, 3)),
+        "NOPaxos, two slots in four views": nopaxos.initial(nopaxos.Rules(), nopaxos.Bounds(3, 2)),
     }
     is_good = True
     for name, state in models.items():

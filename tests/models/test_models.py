@@ -1,4 +1,5 @@
-"""Small models of the protocols that move slots and replace voters: every interleaving, to a small bound.
+"""Small models of the protocols that order entries, move slots and replace voters: every interleaving, to a
+small bound.
 
 ``python -m tests.models`` explores larger bounds. Each rule of a protocol is also left out once: the model
 must then find a fault, or it would not notice if the rule were wrong.
@@ -8,7 +9,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.models import former_moved_lease, membership, moved_lease, slot_move
+from tests.models import former_moved_lease, membership, moved_lease, nopaxos, slot_move
 from tests.models.explore import State, explore
 from tests.models.slot_move import Bounds
 
@@ -69,3 +70,16 @@ def test_a_group_that_replaces_voters_loses_nothing_and_finds_a_leader(voters: t
 def test_each_rule_of_membership_is_needed(rule: str) -> None:
     voters = ({0, 1}, {2, 3}) if rule == "joint" else ({0}, {1})
     assert explore(membership.initial(membership.Rules(**{rule: False}), *voters, terms=3, entries=5)).fault
+
+
+@pytest.mark.parametrize(("views", "slots"), [(1, 2), (2, 1), (4, 0)])
+def test_nopaxos_keeps_what_is_committed_and_commits_each_proposal_once(views: int, slots: int) -> None:
+    _without_fault(nopaxos.initial(nopaxos.Rules(), nopaxos.Bounds(views, slots)))
+
+
+@pytest.mark.long("planted-bugs")
+@pytest.mark.parametrize("rule", nopaxos.Rules._fields)
+def test_each_rule_of_nopaxos_is_needed(rule: str) -> None:
+    larger = {"slots_are_given_once": (1, 3), "commits_from_first_slot": (2, 1), "newest_view_wins": (3, 0)}
+    bounds = nopaxos.Bounds(*larger.get(rule, (1, 2)))
+    assert explore(nopaxos.initial(nopaxos.Rules(**{rule: False}), bounds)).fault

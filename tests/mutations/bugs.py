@@ -11,6 +11,7 @@ from tests.mutations import (
     levels,
     machines,
     membership,
+    nopaxos,
     parties,
     permits,
     replication,
@@ -24,7 +25,7 @@ from tests.mutations.registry import MUTATIONS, Mutation, Patch, planted
 __all__ = ["MUTATIONS", "PARTS", "Mutation", "Patch", "plant", "planted"]
 
 PARTS = (elections, replication, storing, sessions_and_leases, machines, freshness, levels, batches,
-         membership, slot_moves, permits, parties, key_spaces, transactions, databases)
+         membership, slot_moves, permits, parties, key_spaces, transactions, databases, nopaxos)
 """The modules that define the bugs."""
 
 

@@ -82,6 +82,11 @@ SUITES: Final[dict[str, Files | Seeds]] = {
     )),
     "bare": Seeds(partial(run_bare, count=3, fault_ms=5000)),
     "bare-5": Seeds(partial(run_bare, count=5)),
+    "nopaxos-bare": Seeds(partial(run_bare, fault_ms=5000, ordering="nopaxos")),
+    "nopaxos-lossy": _world(Setting(
+        backend="nopaxos", workloads=("counter",), groups=1, callers=3, fault_ms=6000,
+        faults=("weather", "crash", "transfer_storm"),
+    )),
     # The engine, sessions and leases.
     "engine-unit": _units(
         "group_waiters", "deferred_replies", "leaderships", "follower_reads", "node_driver",
@@ -196,6 +201,7 @@ SUITES: Final[dict[str, Files | Seeds]] = {
 """By name."""
 
 CONSENSUS: Final = ("transcripts", "consensus-unit", "consensus-properties", "bare", "bare-5", "counter")
+NOPAXOS: Final = ("nopaxos-bare", "nopaxos-lossy", "transcripts")
 ENGINE: Final = ("engine-unit", "counter", "whole")
 SNAPSHOTS: Final = ("snapshots-unit", "away")
 MEMBERS: Final = ("members-unit", "members")

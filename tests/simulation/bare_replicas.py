@@ -1,11 +1,12 @@
 """Replicas of one group with a minimal host: no sessions, no machines, no engine.
 
-This tests :class:`~quorate.raftgroup.replica.Replica` alone. It is also a second implementation of how a
+This tests an :class:`~quorate.raftgroup.ordering.Ordering` alone. It is also a second implementation of how a
 ``Ready`` must be carried out, to compare with the engine's.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -17,7 +18,6 @@ from quorate.bench.world.invariants import GroupChecks
 from quorate.bench.world.nemesis import Nemesis, Plan, draw_plan
 from quorate.primitives.errors import InvariantViolation
 from quorate.primitives.wire.ids import GroupId, NodeId
-from quorate.raftgroup.replica import Replica
 from quorate.raftgroup.types import (
     Config,
     Entry,
@@ -31,6 +31,7 @@ from quorate.raftgroup.types import (
     Term,
 )
 from quorate.shards.ports.store import Batch, ReplicaIdentity, StoredReplica
+from quorate.shards.system.orderings import RAFT, open_replica
 
 GROUP: Final = GroupId(1)
 TICK_MS: Final = 50
@@ -63,9 +64,9 @@ class BareHost:
         row = self.store.state(GROUP, EPOCH).get(ROW)
         self.digest = int.from_bytes(row or b"", "big")
         """The digest of all applied entries, in order."""
-        self.replica = Replica(
-            stored.identity.replica, stored.membership, stored.hard_state, self.log, stored.applied,
-            world.config, world.seed.stream(f"replica/{node}/{boot}"),
+        self.replica = open_replica(
+            world.ordering, stored.identity.replica, stored.membership, stored.hard_state, self.log,
+            stored.applied, world.config, world.seed.stream(f"replica/{node}/{boot}"),
         )
         world.checks.started(self.replica.id)
         self._held: list[tuple[int, list[Message]]] = []
@@ -74,6 +75,10 @@ class BareHost:
         self._reads: dict[int, Index] = {}
         """By context: the highest index acknowledged before the read began."""
         self._refused: tuple[Batch, Callable[[], None]] | None = None
+        self._proposed: dict[tuple[int, int], bytes] = {}
+        self._no_ops = Counter[int]()
+        self._last = 0, 0
+        """The term and the number of the last applied proposal."""
         self._due = False
         self.wake()
         self._tick_later()
@@ -92,7 +97,9 @@ class BareHost:
 
     def propose(self, data: bytes) -> None:
         """Proposes a client's command."""
-        if self.replica.propose(data) is not None:
+        index = self.replica.propose(data)
+        if index is not None:
+            self._proposed[self.replica.term, index] = data
             self.wake()
 
     def read(self) -> None:
@@ -207,11 +214,24 @@ class BareHost:
             self._send(self._held.pop(0)[1])
         self.wake()
 
+    def _check_order(self, entry: Entry) -> None:
+        """Proposals are applied once and in order, and the leader finds each at the index that it got."""
+        number = int.from_bytes(entry.data, "big")
+        if self._last[0] == entry.term and number <= self._last[1]:
+            raise InvariantViolation(f"proposal {number} is applied after {self._last[1]}")
+        self._last = entry.term, number
+        if self.replica.role == Role.LEADER and entry.term == self.replica.term:
+            proposed = self._proposed.pop((entry.term, entry.index - self._no_ops[entry.term]), None)
+            if proposed != entry.data:
+                raise InvariantViolation(f"the leader applies {entry.data!r} for its proposal {proposed!r}")
+
     def _apply(self, committed: Sequence[Entry]) -> None:
         if not committed:
             return
         for entry in committed:
+            self._no_ops[entry.term] += entry.kind == EntryKind.NO_OP
             if entry.kind == EntryKind.NORMAL:
+                self._check_order(entry)
                 self.digest = self.world.chain(self.digest, entry)
         self.replica.applied_to(committed[-1].index)
         self.world.checks.flushed(committed[-1].index, self.digest)
@@ -225,8 +245,9 @@ class BareWorld(Computers[Message, BareHost]):
 
     def __init__(
         self, number: int, count: int, fault_ms: int, echo: Callable[[str], None] | None = None,
-        plan: Plan | None = None,
+        plan: Plan | None = None, ordering: str = RAFT,
     ) -> None:
+        self.ordering = ordering
         heap = Heap()
         trace = Trace(heap, echo)
         super().__init__(heap, trace, Seed(number), count, start_ms=1000, loose=lambda _: True)
@@ -340,10 +361,10 @@ class BareWorld(Computers[Message, BareHost]):
 
 def run_bare(
     number: int, *, count: int = 3, fault_ms: int = 8000, heal_ms: int = 20_000,
-    echo: Callable[[str], None] | None = None, plan: Plan | None = None,
+    echo: Callable[[str], None] | None = None, plan: Plan | None = None, ordering: str = RAFT,
 ) -> BareWorld:
     """Runs a seed. ``plan``: these faults instead of those that the seed draws. Raises
     :class:`InvariantViolation` if an invariant does not hold."""
-    world = BareWorld(number, count, fault_ms, echo, plan)
+    world = BareWorld(number, count, fault_ms, echo, plan, ordering)
     world.run(heal_ms)
     return world

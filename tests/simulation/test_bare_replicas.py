@@ -22,13 +22,13 @@ VIOLATIONS = (InvariantViolation, raft.InvariantViolation)
 
 
 @pytest.mark.long("seeds", but_first=True)
-@pytest.mark.parametrize("count", [3, 5])
-def test_invariants_hold_and_progress_returns_after_healing(count: int) -> None:
+@pytest.mark.parametrize(("ordering", "count"), [("raft", 3), ("raft", 5), ("nopaxos", 3), ("nopaxos", 5)])
+def test_invariants_hold_and_progress_returns_after_healing(ordering: str, count: int) -> None:
     committed = elections = 0
     seeds = SEEDS if count == 3 else SEEDS // 4
     for seed in range(seeds):
         try:
-            world = run_bare(seed, count=count)
+            world = run_bare(seed, count=count, ordering=ordering)
         except VIOLATIONS as violation:
             pytest.fail(f"seed {seed} with {count} replicas: {violation}")
         committed += len(world.checks.ledger)

@@ -7,7 +7,7 @@ import random
 from collections import deque
 from collections.abc import Callable, Sequence
 
-from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import (
     Config,
     Entry,
@@ -21,6 +21,7 @@ from quorate.raftgroup.types import (
     Role,
     Term,
 )
+from quorate.shards.system.orderings import open_replica
 
 ROLES = {Role.FOLLOWER: "follower", Role.PRE_CANDIDATE: "pre-candidate", Role.CANDIDATE: "candidate",
          Role.LEADER: "leader"}
@@ -29,7 +30,12 @@ KINDS = {"prevote": MessageKind.PRE_VOTE, "prevote-reply": MessageKind.PRE_VOTE_
          "append-reply": MessageKind.APPEND_REPLY, "heartbeat": MessageKind.HEARTBEAT,
          "heartbeat-reply": MessageKind.HEARTBEAT_REPLY, "timeout-now": MessageKind.TIMEOUT_NOW,
          "snapshot": MessageKind.SNAPSHOT}
-NAMES = {kind: name for name, kind in KINDS.items()}
+NAMES = {kind: name for name, kind in KINDS.items()} | {
+    getattr(MessageKind, name): name.lower().replace("_", "-") for name in (
+        "SUSPECT", "SUSPECT_REPLY", "VIEW_REQUEST", "VIEW_REPORT", "FETCH", "FETCHED", "SUBMIT", "ORDERED",
+        "GAP_REQUEST", "GAP_REPLY", "COPY", "LOGGED",
+    )
+}
 
 
 class Disk:
@@ -94,13 +100,14 @@ class Disk:
 class Host:
     """One replica with its disk, and what waits for a sync."""
 
-    def __init__(self, replica: ReplicaId, membership: Membership, config: Config) -> None:
+    def __init__(self, replica: ReplicaId, membership: Membership, config: Config, ordering: str) -> None:
+        self.ordering = ordering
         self.id = replica
         self.membership = membership
         self.config = config
         self.disk = Disk()
         self.applied = Index(0)
-        self.replica: Replica | None = None
+        self.replica: Ordering | None = None
         self.held: deque[tuple[int, list[Message], tuple[Term, Index] | None]] = deque()
         self.seen = ""
 
@@ -108,8 +115,10 @@ class Host:
         disk = self.disk
         if not unsynced:
             self.held.clear()
-        self.replica = Replica(self.id, self.membership, disk.hard, disk, self.applied, self.config,
-                               random.Random(self.id), unsynced=unsynced)
+        self.replica = open_replica(
+            self.ordering, self.id, self.membership, disk.hard, disk, self.applied, self.config,
+            random.Random(self.id), unsynced=unsynced,
+        )
         self.seen = self.part()
 
     def part(self) -> str:
@@ -128,7 +137,7 @@ class Host:
 def show_entries(entries: Sequence[Entry]) -> str:
     if len(entries) > 6:
         return f"[{entries[0]} .. {entries[-1]}]"
-    return f"[{' '.join(map(str, entries))}]"
+    return f"[{' '.join(f'{one}-no-op' if one.kind == EntryKind.NO_OP else f'{one}' for one in entries)}]"
 
 
 def show(m: Message) -> str:
@@ -152,5 +161,18 @@ def show(m: Message) -> str:
         MessageKind.HEARTBEAT_REPLY: lambda: f"round {m.context}" if m.context else "",
         MessageKind.TIMEOUT_NOW: lambda: "",
         MessageKind.SNAPSHOT: lambda: f"as of {m.log_term}/{m.index}",
+        MessageKind.VIEW_REPORT: lambda: f"last {m.log_term}/{m.index} firm {m.hint} commit {m.commit}",
+        MessageKind.SUBMIT: lambda: f"tickets {show_entries(m.entries)} attempt {m.context}",
+        MessageKind.ORDERED: lambda: (
+            "refuses" if m.reject else f"after {m.index} {show_entries(m.entries)} from ticket {m.hint}"
+        ),
+        MessageKind.LOGGED: lambda: (
+            f"has {m.index}, no-ops {m.context - 1 if m.context else 'unknown'}"
+            + (", wants a copy" if m.reject else "")
+        ),
+        **dict.fromkeys((MessageKind.GAP_REQUEST, MessageKind.FETCH), lambda: f"after {m.index}"),
+        **dict.fromkeys(
+            (MessageKind.GAP_REPLY, MessageKind.COPY, MessageKind.FETCHED), lambda: show_entries(m.entries)
+        ),
     }
-    return f"{head} {details[m.kind]()}".rstrip()
+    return f"{head} {details.get(m.kind, str)()}".rstrip()

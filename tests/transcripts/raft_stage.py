@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from raft_host import Host, show, show_entries
 
-from quorate.raftgroup.replica import Replica
+from quorate.raftgroup.ordering import Ordering
 from quorate.raftgroup.types import (
     Config,
     Entry,
@@ -37,13 +37,13 @@ class Stage:
     # --- Setting -----------------------------------------------------------------------------------
 
     def group(self, *options: str) -> list[str]:
-        """group voters=1,2,3 [outgoing=..] [learners=..] [config field=number ..]"""
+        """group voters=1,2,3 [outgoing=..] [learners=..] [ordering=nopaxos] [config field=number ..]"""
         self.hosts, self.wire, self.blocked = {}, {}, set()
         given = dict(option.split("=") for option in options)
-        membership = _membership(given)
+        membership, ordering = _membership(given), given.pop("ordering", "raft")
         config = Config(**{name: int(value) for name, value in given.items()})
         for replica in sorted({*membership.incoming, *membership.outgoing, *membership.learners}):
-            self.hosts[replica] = Host(replica, membership, config)
+            self.hosts[replica] = Host(replica, membership, config, ordering)
         return []
 
     def knows(self, number: str, *options: str) -> list[str]:
@@ -260,6 +260,14 @@ class Stage:
             for host in self._chosen(numbers)
         ]
 
+    def words(self, *numbers: str) -> list[str]:
+        """words [N ..]: the data of the entries, as written; a term's first entry is |, and a no-op -"""
+        signs = {EntryKind.EMPTY: "|", EntryKind.NO_OP: "-"}
+        return [
+            f"{host.id}: {' '.join(signs.get(one.kind) or one.data.decode() for one in host.disk.written)}"
+            for host in self._chosen(numbers)
+        ]
+
     # --- Machinery ----------------------------------------------------------------------------------
 
     def _chosen(self, numbers: Iterable[str]) -> list[Host]:
@@ -367,7 +375,7 @@ def _membership(given: dict[str, str]) -> Membership:
     ))
 
 
-def _replica(host: Host) -> Replica:
+def _replica(host: Host) -> Ordering:
     assert host.replica is not None, f"{host.id} is down"
     return host.replica
 
@@ -376,5 +384,5 @@ COMMANDS = (
     "group", "knows", "disk", "start", "crash", "cut", "heal", "tick", "campaign", "propose", "read",
     "transfer", "leader_down", "unreachable", "ready", "sync", "notice", "deliver", "lose", "wires",
     "settle", "run", "status", "logs", "snapshot", "snapshot_failed", "snapshot_installed",
-    "install", "cut_log",
+    "install", "cut_log", "words",
 )

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from raft_transcript import play
 
-TRANSCRIPTS = sorted(Path(__file__).parent.glob("raft_*.txt"))
+TRANSCRIPTS = sorted(Path(__file__).parent.rglob("*.txt"))
 
 
 @pytest.mark.parametrize("path", TRANSCRIPTS, ids=[path.stem for path in TRANSCRIPTS])

@@ -16,7 +16,7 @@ from quorate.ops.cli.exits import Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, Format, write_result
 from quorate.ops.cli.program import App, Parameter
 from quorate.ops.cli.progress import Progress
-from quorate.ops.nodes.config import GROUPS_MAX, check_node_name
+from quorate.ops.nodes.config import GROUPS_MAX, OrderingName, check_node_name
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.shards.peers.founding import NODES_MAX
 
@@ -92,7 +92,7 @@ async def verify(source: Target, /, *, write: Written = "table") -> int:
 def restore(
     source: Target, data: Directory | None = None, /, *, name: str | None = None,
     database: DatabaseUrl | None = None, database_schema: Schema | None = None,
-    groups: Positive | None = None, replicas: Positive | None = None,
+    groups: Positive | None = None, replicas: Positive | None = None, ordering: OrderingName | None = None,
 ) -> int:
     """Create a new cluster with everything in a backup: in its first node's directory, or in a database.
 
@@ -117,12 +117,15 @@ def restore(
         Number of data groups. Default: as in the backup. The node evens out their slots while it serves.
     replicas
         Copies of each group, once there are enough nodes. Default: as in the backup.
+    ordering
+        The protocol of the data groups: raft or nopaxos. Default: as in the backup.
     """
     from quorate.ops.backups.restoring import newest
     from quorate.ops.backups.restoring import restore as restore_backup
     from quorate.shards.offline.restoring import Wishes
 
-    place = directory_or_database(data, database, database_schema, name=name, replicas=replicas)
+    of_nodes = {"name": name, "replicas": replicas, "ordering": ordering}
+    place = directory_or_database(data, database, database_schema, **of_nodes)
     for flag, value, most in (("groups", groups, GROUPS_MAX), ("replicas", replicas, NODES_MAX)):
         if value is not None and value > most:
             raise UsageError(f"--{flag} {value}: expected a number from 1 to {most}")
@@ -131,7 +134,8 @@ def restore(
             if name is None:
                 raise UsageError("--name is missing: name the node that gets the directory")
             check_node_name(name)
-            summary, restored = restore_backup(newest(source), place, name, Wishes(groups, replicas))
+            wishes = Wishes(groups, replicas, ordering)
+            summary, restored = restore_backup(newest(source), place, name, wishes)
             flags = f"--name {name} --data {data} --listen HOST:PORT --peer HOST:PORT"
             start = f"the node with `quorate serve {flags}`"
         else:

@@ -17,6 +17,7 @@ from quorate.ops.nodes.config import (
     Failover,
     Leaders,
     Options,
+    OrderingName,
     as_flags,
     etcd_settings,
     merge,
@@ -49,7 +50,7 @@ async def serve(
     label: Annotated[Sequence[str] | None, Parameter(metavar="NAME=VALUE", read=str, repeats=True)] = None,
     machine: Annotated[Sequence[str] | None, Parameter(metavar="MODULE", read=str, repeats=True)] = None,
     groups: Whole | None = None,
-    replicas: Whole | None = None, leaders: Leaders | None = None,
+    replicas: Whole | None = None, leaders: Leaders | None = None, ordering: OrderingName | None = None,
     tls_cert: Annotated[str | None, Parameter(metavar="FILE")] = None,
     tls_key: Annotated[str | None, Parameter(metavar="FILE")] = None,
     tls_ca: Annotated[str | None, Parameter(metavar="FILE")] = None, allow_plaintext: Flag | None = None,
@@ -130,6 +131,9 @@ async def serve(
     leaders
         spread (default): each node leads a share of the groups. together: one node leads all groups, which
         takes less processor time in total. The same for every founding node.
+    ordering
+        The protocol of the data groups: raft (default, and recommended) or nopaxos. The same for every
+        founding node.
     tls_cert
         This node's certificate. Clients and other nodes then need TLS and a certificate. The file is read
         again when it changes, like the next two.
@@ -184,7 +188,7 @@ async def serve(
         audit=audit, clients_per_address=clients_per_address, clients_per_user=clients_per_user,
         allow_token_only=allow_token_only, cache_mib=cache_mib,
         database=database, database_schema=database_schema, database_failover=database_failover,
-        takeover=takeover, processes=processes,
+        takeover=takeover, processes=processes, ordering=ordering,
     )
     from quorate.ops.nodes.computer import Plan
 
@@ -208,7 +212,7 @@ async def dev(
     etcd: Annotated[Whole | None, Parameter(metavar="PORT")] = None,
     etcd_max_txn_ops: Whole | None = None, etcd_progress_interval: Duration | None = None,
     etcd_tls_min_version: Version | None = None, etcd_compact_after: Duration | None = None,
-    etcd_compact_revisions: Whole | None = None,
+    etcd_compact_revisions: Whole | None = None, ordering: OrderingName | None = None,
     log_level: logs.Level = "error",
 ) -> int:
     """Run a cluster on this computer until interrupted, each node in its own process.
@@ -230,6 +234,8 @@ async def dev(
         Copies of each group. Default: 3, or fewer if there are fewer nodes.
     leaders
         together: one node leads all groups, which is faster on one computer. spread: each node leads a share.
+    ordering
+        The protocol of the data groups: raft (default) or nopaxos.
     no_restart
         Do not restart a node that dies.
     machine
@@ -277,6 +283,6 @@ async def dev(
     return await run(
         DevOptions(
             nodes, port, data, groups, replicas, leaders, not no_restart, log_level, modules, tls, tracing,
-            etcd, as_flags(for_etcd), grpc,
+            etcd, as_flags(for_etcd), grpc, ordering,
         )
     )

@@ -34,7 +34,7 @@ _NODES: Final = ("node", "name", "client", "peer", Column("connected"))
 _GROUPS: Final = (
     "group", "role", Column("leader"), "term", "commit", "applied", "revision", "sessions", "slots"
 )
-_CLUSTER: Final = ("level", Column("spare_after_s", show_seconds, "spare after"))
+_CLUSTER: Final = ("level", "ordering", Column("spare_after_s", show_seconds, "spare after"))
 _BACKUP: Final = (
     "node", Column("began", _moment), Column("ended", _moment), Column("bytes"), Column("written"),
     Column("path"), Column("error"),

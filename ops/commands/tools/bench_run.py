@@ -16,7 +16,7 @@ from typing import Annotated, Any, Final
 
 from quorate.bench.runs.machine import describe
 from quorate.bench.runs.plan import Plan, shapes
-from quorate.bench.runs.quorate_subject import QUORATE, QUORATE_TLS
+from quorate.bench.runs.quorate_subject import LOSSY, QUORATE, QUORATE_NOPAXOS, QUORATE_TLS
 from quorate.bench.runs.registry import SUBJECTS, USUAL
 from quorate.bench.runs.results import Failed, MachineInfo, Measurement, Run, Shape
 from quorate.bench.runs.runner import Runner, info
@@ -61,7 +61,8 @@ def run(
     Parameters
     ----------
     subjects
-        Systems to measure. Default: all that are installed here.
+        Systems to measure. Default: all that are installed here. quorate and quorate-nopaxos together are
+        also measured with 1 % of their messages lost.
     workloads
         What the load does: write, read, read-sequential, mixed, counter, lock, lock-contended, semaphore,
         read-write-lock, latch, barrier, id-generator, group, election, queue, work-queue, counter-map,
@@ -152,6 +153,8 @@ def _asked(names: Sequence[str], *, tls: bool) -> list[Subject]:
         if QUORATE.name not in found:
             raise UsageError(f"--tls measures {QUORATE.name} with TLS, too; add it to --subjects")
         found[QUORATE_TLS.name] = None
+    if QUORATE.name in found and QUORATE_NOPAXOS.name in found:
+        found.update(dict.fromkeys(subject.name for subject in LOSSY))
     return [SUBJECTS[name] for name in found]
 
 

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Final, Literal
 
 from quorate.bench.world.outcomes import Outcome, play, play_many
 from quorate.bench.world.seedfile import SeedFile, SeedFileError, decode
-from quorate.bench.world.setting import POSTGRES, RAFT, Setting, repeat_command, tolerated
+from quorate.bench.world.setting import POSTGRES, Setting, repeat_command, tolerated
 from quorate.bench.world.shrinking import shrink
 from quorate.ops.cli.app import product_version
 from quorate.ops.cli.arguments import Flag, Numbers, Positive, read_by
@@ -22,6 +22,7 @@ from quorate.ops.cli.output import Format, Row, Rows, write_result
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.progress import Progress
 from quorate.ops.cli.values import parse_whole
+from quorate.shards.system.orderings import RAFT
 
 FAILURES_MAX: Final = 10
 """A run of many seeds stops after this many failures."""
@@ -61,7 +62,7 @@ Written = Annotated[Format, Parameter(name=["--write", "-w"])]
 
 async def simulate(
     *, seed: Count | None = None, seeds: Seeds | None = None, replay: Path | None = None,
-    backend: Literal["raft", "postgres"] | None = None,
+    backend: Literal["raft", "nopaxos", "postgres"] | None = None,
     nodes: Positive | None = None, groups: Positive | None = None, replicas: Positive | None = None,
     clients: Count | None = None, callers: Count | None = None, names: Count | None = None,
     workloads: Names | None = None, faults: Names | None = None, fault_ms: Count | None = None,
@@ -83,7 +84,7 @@ async def simulate(
     replay
         Repeat the run in this seed file.
     backend
-        What keeps the data: Raft, by default, or a simulated PostgreSQL.
+        What keeps the data: Raft, by default, NOPaxos, or a simulated PostgreSQL.
     nodes
         Number of nodes, or of processes on PostgreSQL.
     groups

@@ -168,7 +168,7 @@ def test_entries_in_another_message_than_an_append_are_refused() -> None:
         decode_raft(only_section(encode_raft(GroupId(1), message))[1])
 
 
-@pytest.mark.parametrize(("at", "value"), [(4, 0), (4, 11), (5, 2)])
+@pytest.mark.parametrize(("at", "value"), [(4, 0), (4, 23), (5, 2)])
 def test_unknown_kinds_and_flags_are_refused(at: int, value: int) -> None:
     payload = bytearray(only_section(encode_raft(GroupId(1), an_append()))[1])
     payload[at] = value

@@ -1,0 +1,294 @@
+"""One member of a NOPaxos group, as its host drives it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import Final
+
+from quorate.raftgroup.nopaxos import sequencing, syncing, views
+from quorate.raftgroup.nopaxos.state import Leading, Member, State, become_follower, enter_view, follow
+from quorate.raftgroup.ordering import Ordering, has_output, take_output
+from quorate.raftgroup.quorum import Vote, joint_vote
+from quorate.raftgroup.types import (
+    NOBODY,
+    Config,
+    EntryKind,
+    HardState,
+    Index,
+    LogReader,
+    Membership,
+    Message,
+    MessageKind,
+    Random,
+    Ready,
+    ReplicaId,
+    ReplicaStatus,
+    Role,
+    Term,
+)
+
+STALLED_TIMEOUTS: Final = 2
+"""A sequencer that answers, but orders nothing for so many election timeouts, is replaced."""
+_HANDLERS: Final[dict[int, Callable[[State, Message], None]]] = {
+    MessageKind.SUBMIT: sequencing.on_submit,
+    MessageKind.ORDERED: sequencing.on_ordered,
+    MessageKind.GAP_REQUEST: sequencing.on_gap_request,
+    MessageKind.COPY: syncing.on_copy,
+    MessageKind.HEARTBEAT: syncing.on_heartbeat,
+    MessageKind.SNAPSHOT: follow,
+    MessageKind.TIMEOUT_NOW: views.on_timeout_now,
+    MessageKind.VIEW_REQUEST: views.on_view_request,
+    MessageKind.VIEW_REPORT: views.on_view_report,
+    MessageKind.FETCH: views.on_fetch,
+    MessageKind.FETCHED: views.on_fetched,
+}
+_OF_LEADERS: Final = (MessageKind.HEARTBEAT, MessageKind.SUBMIT, MessageKind.VIEW_REQUEST)
+"""A sender of these is told when its view is over."""
+
+
+class NoPaxosReplica(Ordering):
+    """One member of a NOPaxos group. :class:`Ordering` says what each method does."""
+
+    __slots__ = ("_state",)
+
+    def __init__(
+        self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
+        applied: Index, config: Config, random: Random, *, unsynced: bool = False,
+    ) -> None:
+        """Takes the same arguments as a Raft replica. It neither leads nor sequences the stored view."""
+        self._state: Final = State(
+            replica_id, membership, hard_state, log, applied, config, random, unsynced
+        )
+        super().__init__(self._state)
+
+    @property
+    def is_stable(self) -> bool:
+        s = self._state
+        if s.leading is not None:
+            return not s.leading.pending  # Only ticks show that the last ones were lost.
+        return s.leader != NOBODY and s.elapsed <= s.config.heartbeat_ticks
+
+    def status(self) -> ReplicaStatus:
+        s = self._state
+        members = [] if s.leading is None else list(s.leading.members.values())
+        return ReplicaStatus(
+            s.id, s.role, s.term, s.vote, s.leader, s.commit, s.applied, s.log.last,
+            {p.id: p.match for p in members}, tuple(p.id for p in members if p.needs_snapshot),
+        )
+
+    def tick(self, number: int | None = None) -> None:
+        s = self._state
+        s.ticks = s.ticks + 1 if number is None else number + 1
+        s.elapsed += 1
+        beats = s.ticks % s.config.heartbeat_ticks == 0
+        if s.leading is not None:
+            _tick_leader(s, s.leading, beats)
+        elif s.elapsed >= s.timeout and s.id in s.voters:
+            views.suspect(s)
+        elif s.role == Role.CANDIDATE and s.elapsed >= s.timeout:
+            become_follower(s)
+        elif s.role == Role.CANDIDATE and beats:
+            views.request_reports(s)
+
+    def step(self, message: Message) -> None:
+        s, kind = self._state, message.kind
+        if kind == MessageKind.SUSPECT:
+            views.on_suspect(s, message)
+        elif kind == MessageKind.SUSPECT_REPLY:
+            views.on_suspect_reply(s, message)
+        elif message.term < s.term:
+            if kind in _OF_LEADERS:
+                s.messages_after_sync.append(Message(MessageKind.LOGGED, s.id, message.sender, s.term))
+        else:
+            if message.term > s.term:
+                enter_view(s, message.term)
+            if s.leading is not None:
+                _step_leader(s, s.leading, message)
+            elif kind in _HANDLERS:
+                _HANDLERS[kind](s, message)
+
+    def propose(self, data: bytes, kind: int = EntryKind.NORMAL) -> Index | None:
+        return sequencing.propose(self._state, data, kind)
+
+    @property
+    def has_ready(self) -> bool:
+        s, lead = self._state, self._state.leading
+        if has_output(s) or s.acknowledge or s.reads.joining:
+            return True
+        return lead is not None and (
+            sequencing.may_submit(s, lead) or any(syncing.may_copy(s, p) for p in lead.peers)
+        )
+
+    def ready(self) -> Ready | None:
+        s, lead = self._state, self._state.leading
+        if lead is not None:
+            if s.reads.joining:
+                syncing.begin_reads(s, lead)
+            for p in lead.peers:
+                if syncing.may_copy(s, p):
+                    syncing.copy(s, lead, p)
+            while sequencing.may_submit(s, lead):
+                sequencing.submit(s, lead, s.config.append_bytes_max)
+        elif s.acknowledge:
+            syncing.acknowledge(s)
+        if not has_output(s):
+            return None
+        entries = s.log.take_unwritten()
+        trail_max = s.config.commit_trail_max
+        for entry in entries:
+            if entry.kind == EntryKind.EMPTY:
+                trail_max = 0  # A log with a view's first entry must know that view's members after a crash.
+        if entries:
+            s.writes.append((entries[-1].term, entries[-1].index))
+        return take_output(s, entries, trail_max)
+
+    def synced(self, term: Term, index: Index) -> None:
+        s = self._state
+        if term == s.term:
+            s.term_unsynced = False  # The view was written before its entries.
+        if not s.writes or s.writes[0] != (term, index):
+            return  # It is about the snapshot that this replica has started from.
+        s.writes.popleft()
+        s.rewrite = max(0, s.rewrite - 1)
+        s.log.keeps_tail = s.rewrite > 0
+        if s.leading is not None:
+            s.leading.own.match = index
+            syncing.advance_commit(s, s.leading)
+        else:
+            views.proceed(s)
+
+    def campaign(self, *, force: bool = False, repeats: bool = True) -> None:
+        s = self._state
+        if s.id in s.voters and s.role not in (Role.LEADER, Role.CANDIDATE):
+            s.hurry = views.HURRIED if repeats else 0
+            if force:
+                views.change_view(s)
+            else:
+                views.suspect(s)
+
+    def leader_down(self) -> None:
+        s = self._state
+        if s.role == Role.FOLLOWER and s.trusted != NOBODY:
+            become_follower(s)
+            s.hurry, s.timeout = views.HURRIED, s.random.randrange(1, 4)
+
+    def unreachable(self, replica: ReplicaId) -> None:
+        s, p = self._state, self._member(replica)
+        if s.leading is not None and replica == s.leading.sequencer:
+            views.change_view(s, replica)
+        elif p is not None:
+            p.is_up = p.wants_copy = False
+
+    def transfer(self, to: ReplicaId) -> None:
+        s = self._state
+        if s.leading is not None and to != s.id and to in s.voters and to != s.transferee:
+            s.transferee, s.transfer_elapsed = to, 0
+            syncing.advance_commit(s, s.leading)
+
+    def tell_commit(self) -> None:
+        s = self._state
+        if s.leading is not None:
+            syncing.send_heartbeats(s, s.leading)
+
+    def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
+        p = self._member(member)
+        return p is not None and p.is_up and not p.needs_snapshot and p.match + entries >= self.last_index
+
+    def set_membership(self, membership: Membership) -> None:
+        """The change ends the view. If the leader is no voter any more, the best one begins the next."""
+        s, lead = self._state, self._state.leading
+        s.membership = membership
+        s.voters = frozenset(membership.incoming + membership.outgoing)
+        if s.id in s.voters:
+            if lead is not None:
+                views.change_view(s)
+            return
+        if lead is not None:
+            best = max([(p.match, p.id) for p in lead.peers if p.id in s.voters], default=None)
+            if best is not None:
+                syncing.hand_over(s, lead.members[best[1]])
+        if s.role != Role.FOLLOWER:
+            become_follower(s)
+
+    def spread_membership(self) -> bool:
+        s = self._state
+        return s.leading is not None and s.applied >= s.leading.first
+
+    @property
+    def needing_snapshot(self) -> tuple[ReplicaId, ...]:
+        lead = self._state.leading
+        return () if lead is None else tuple(p.id for p in lead.peers if p.needs_snapshot and not p.snapshot)
+
+    def snapshot_sending(self, member: ReplicaId, index: Index) -> None:
+        p = self._member(member)
+        if p is not None and p.needs_snapshot:
+            p.snapshot = index
+
+    def awaits_snapshot(self, member: ReplicaId) -> bool:
+        p = self._member(member)
+        return p is not None and p.snapshot > 0
+
+    def snapshot_installed(self, member: ReplicaId, index: Index) -> None:
+        p = self._member(member)
+        if p is not None and p.needs_snapshot:
+            p.snapshot, p.match = Index(0), max(p.match, index)
+            syncing.resume(self._state, p)
+
+    def unneeded_by(self, members: Collection[ReplicaId]) -> Index:
+        lead = self._state.leading
+        peers = [] if lead is None else [p for p in lead.peers if p.id in members]
+        needed = [p.snapshot or p.match for p in peers if p.snapshot or not p.needs_snapshot]
+        return min(needed, default=self.last_index)
+
+    def _member(self, replica: ReplicaId) -> Member | None:
+        lead = self._state.leading
+        return None if lead is None else lead.members.get(replica)
+
+
+def _step_leader(s: State, lead: Leading, m: Message) -> None:
+    p = lead.members.get(m.sender)
+    if p is None:
+        return
+    if m.kind == MessageKind.HEARTBEAT_REPLY:
+        syncing.on_heartbeat_reply(s, lead, p, m)
+        return
+    if m.kind == MessageKind.ORDERED:
+        if m.reject:
+            views.change_view(s)
+            return
+        sequencing.on_ordered(s, m)
+    elif m.kind == MessageKind.LOGGED:
+        syncing.on_logged(s, lead, p, m)
+    elif m.kind == MessageKind.GAP_REPLY:
+        sequencing.on_gap_reply(s, lead, m)
+    syncing.advance_commit(s, lead)
+
+
+def _tick_leader(s: State, lead: Leading, beats: bool) -> None:
+    """Checks that a quorum and the sequencer are alive, sends heartbeats, and ends what takes too long."""
+    config = s.config
+    lead.stalled_ticks = lead.stalled_ticks + 1 if lead.pending else 0
+    has_failed = lead.stalled_ticks > STALLED_TIMEOUTS * config.election_ticks
+    if s.elapsed >= config.election_ticks:
+        s.elapsed = 0
+        if joint_vote(s.membership, {p.id: p.active for p in lead.members.values()}) != Vote.WON:
+            become_follower(s)
+            return
+        has_failed = has_failed or not lead.members[lead.sequencer].active
+        for p in lead.peers:
+            p.active = False
+    if has_failed:
+        views.change_view(s, lead.sequencer)
+        return
+    s.transfer_elapsed += 1
+    if s.transfer_elapsed >= config.election_ticks and s.id in s.voters:
+        s.transferee = NOBODY
+    for p in lead.peers:
+        p.copy_ticks = max(0, p.copy_ticks - 1)
+    lead.gap_ticks += 1
+    if lead.stamped > s.log.last and lead.gap_ticks > config.heartbeat_ticks:
+        sequencing.give_up_gap(s, lead)
+    elif lead.pending:
+        sequencing.submit(s, lead, 0)
+    if beats:
+        syncing.send_heartbeats(s, lead)

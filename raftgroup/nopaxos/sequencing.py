@@ -1,0 +1,189 @@
+"""An entry's way from the leader through the sequencer into all logs, and the gaps that lost messages leave.
+
+A follower that misses a slot asks the leader for a copy, see ``syncing.py``. A leader that misses one asks
+its peers. If they lack it too, it logs a no-op, and commits nothing behind that until a majority has it.
+"""
+
+from __future__ import annotations
+
+from quorate.raftgroup.log import ENTRY_BYTES
+from quorate.raftgroup.membership import members_of
+from quorate.raftgroup.nopaxos.state import UNKNOWN, Leading, State, release, slice_after
+from quorate.raftgroup.ordering import send
+from quorate.raftgroup.types import NOBODY, Entry, EntryKind, Index, Message, MessageKind
+
+# --- The leader as a client ---------------------------------------------------------------------------
+
+
+def propose(s: State, data: bytes, kind: int) -> Index | None:
+    """Gives a proposal the next ticket. Returns None if that is impossible now."""
+    lead = s.leading
+    if lead is None or lead.is_sealed or s.transferee != NOBODY:
+        return None
+    if s.uncommitted_bytes >= s.config.uncommitted_bytes_max:
+        return None
+    if kind == EntryKind.MEMBERSHIP:
+        if s.applied < lead.first:  # The log may have a former leader's change.
+            return None
+        lead.is_sealed = True
+    ticket = Index(lead.next_ticket)
+    lead.next_ticket += 1
+    lead.pending[ticket] = Entry(s.term, ticket, kind, data)
+    s.uncommitted_bytes += len(data) + ENTRY_BYTES
+    return ticket
+
+
+def may_submit(s: State, lead: Leading) -> bool:
+    """Whether proposals wait, and the window has room."""
+    return lead.next_submit < lead.next_ticket and lead.submitted_bytes < s.config.inflight_bytes_max
+
+
+def submit(s: State, lead: Leading, bytes_max: int) -> None:
+    """Sends the next proposals to the sequencer. With ``bytes_max`` 0 it sends none; the reply then shows
+    whether earlier ones were lost."""
+    previous, size = Index(lead.next_submit - 1), 0
+    entries: list[Entry] = []
+    while size < bytes_max and lead.next_submit < lead.next_ticket:
+        entry = lead.pending[lead.next_submit]
+        if entries and size + len(entry.data) > bytes_max:
+            break
+        entries.append(entry)
+        size += len(entry.data) + ENTRY_BYTES
+        lead.next_submit += 1
+    lead.submitted_bytes += size
+    m = Message(
+        MessageKind.SUBMIT, s.id, lead.sequencer, s.term, index=previous, commit=lead.first, entries=entries,
+        context=lead.attempt,
+    )
+    if lead.sequencer == s.id:
+        on_submit(s, m)
+    else:
+        send(s, m)
+
+
+# --- The sequencer ------------------------------------------------------------------------------------
+
+
+def on_submit(s: State, m: Message) -> None:
+    """Gives each entry the next slot, whatever its ticket, and sends it to all members. The counter is only
+    in memory; a sequencer that has lost it refuses, and the leader changes the view."""
+    if s.term == s.opened_in:
+        send(s, Message(MessageKind.ORDERED, s.id, m.sender, s.term, reject=True))
+        return
+    if m.sender != s.id:
+        s.term_unsynced = False  # The leader has this replica's report, which left after a sync.
+    previous = Index(s.counter or m.commit)
+    s.counter = previous + len(m.entries)
+    entries = m.entries if previous == m.index else [
+        Entry(s.term, Index(previous + 1 + at), entry.kind, entry.data) for at, entry in enumerate(m.entries)
+    ]
+    receivers = sorted(members_of(s.membership) | {m.sender, s.id}) if entries else [m.sender]
+    for receiver in receivers:
+        ordered = Message(
+            MessageKind.ORDERED, s.id, receiver, s.term, index=previous, entries=entries,
+            hint=Index(m.index + 1), context=m.context,
+        )
+        if receiver == s.id:
+            on_ordered(s, ordered)
+        else:
+            send(s, ordered)
+
+
+# --- All replicas -------------------------------------------------------------------------------------
+
+
+def on_ordered(s: State, m: Message) -> None:
+    """Takes entries with their slots, from the sequencer or as a peer's reply about a gap."""
+    lead = s.leading
+    if lead is None and s.held_bytes > 2 * s.config.inflight_bytes_max:  # It is far behind.
+        s.held.clear()
+        s.held_bytes = 0
+    for at, entry in enumerate(m.entries):
+        if entry.index > s.log.last and entry.index not in s.held:
+            s.held[entry.index] = m.hint + at, entry
+            s.held_bytes += len(entry.data) + ENTRY_BYTES
+    if lead is None:
+        log_held(s)
+        s.acknowledge = True
+        return
+    end = m.index + len(m.entries)
+    lead.stamped = max(lead.stamped, end)
+    if m.context == lead.attempt:
+        lead.echo_slot, lead.echo_ticket = end, m.hint + len(m.entries)
+    decide(s, lead)
+
+
+def log_held(s: State) -> None:
+    """On a follower: logs held entries while they have the next slot and the next ticket."""
+    while s.skipped != UNKNOWN:
+        held = s.held.get(s.log.last + 1)
+        if held is None or held[0] != s.log.last + 1 - s.skipped:
+            return
+        s.log.append(held[1])
+        release(s, s.log.last)
+
+
+def on_gap_request(s: State, m: Message) -> None:
+    """Sends the leader the entries that it lacks, if this log has them."""
+    entries = () if s.skipped == UNKNOWN else slice_after(s, m.index)
+    send(s, Message(
+        MessageKind.GAP_REPLY, s.id, m.sender, s.term, index=m.index, entries=entries,
+        hint=Index(m.index + 1 - s.skipped if entries else 0),
+    ))
+
+
+# --- The leader's gaps --------------------------------------------------------------------------------
+
+
+def decide(s: State, lead: Leading) -> None:
+    """Fills the next slots as far as it can. Then asks for a missing one, or submits lost proposals again."""
+    log = s.log
+    while (held := s.held.get(log.last + 1)) is not None:
+        ticket, entry = held
+        release(s, entry.index)
+        if ticket != entry.index - s.skipped:
+            _log_no_op(s, lead)
+            continue
+        log.append(entry)
+        del lead.pending[ticket]
+        lead.stalled_ticks = 0
+        if ticket < lead.next_submit:
+            lead.submitted_bytes -= len(entry.data) + ENTRY_BYTES
+        else:
+            lead.next_submit = ticket + 1
+    expected = log.last + 1 - s.skipped
+    if lead.stamped > log.last and lead.asked != log.last + 1:
+        lead.asked, lead.gap_ticks = log.last + 1, 0
+        for p in lead.peers:
+            if p.id in s.voters:
+                send(s, Message(MessageKind.GAP_REQUEST, s.id, p.id, s.term, index=log.last))
+    if log.last >= lead.echo_slot and expected < lead.echo_ticket:
+        lead.attempt += 1
+        lead.next_submit, lead.submitted_bytes, lead.echo_ticket = expected, 0, 0
+
+
+def on_gap_reply(s: State, lead: Leading, m: Message) -> None:
+    """Takes a peer's entries. If the sequencer's own replica lacks them, no other one is likely to help."""
+    if m.entries:
+        on_ordered(s, m)
+    elif m.sender == lead.sequencer and m.index == s.log.last:
+        give_up_gap(s, lead)
+
+
+def give_up_gap(s: State, lead: Leading) -> None:
+    """Fills the missing slots with no-ops."""
+    while s.log.last < lead.stamped and s.log.last + 1 not in s.held:
+        _log_no_op(s, lead)
+    decide(s, lead)
+    submit(s, lead, 0)
+
+
+def _log_no_op(s: State, lead: Leading) -> None:
+    """Members may have the sequencer's entry in this slot. So they count again once they have the no-op."""
+    s.log.append(Entry(s.term, Index(s.log.last + 1), EntryKind.NO_OP, b""))
+    s.skipped += 1
+    s.uncommitted_bytes += ENTRY_BYTES
+    lead.firm = s.log.last
+    for p in lead.peers:
+        p.logged = Index(0)
+        p.wants_copy = p.is_up

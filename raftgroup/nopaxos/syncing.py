@@ -1,0 +1,161 @@
+"""Synchronisation: followers tell what they have logged, and the leader sends what they lack, commits, and
+tells them with its heartbeats up to where they may apply.
+
+One kind of message, COPY, brings a follower a new view's log, a no-op, or the slots of a gap.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from quorate.raftgroup.nopaxos.sequencing import decide, log_held
+from quorate.raftgroup.nopaxos.state import UNKNOWN, Leading, Member, State, adopt, follow, slice_after
+from quorate.raftgroup.ordering import send
+from quorate.raftgroup.quorum import joint_index
+from quorate.raftgroup.read_rounds import ROUNDS_MAX
+from quorate.raftgroup.types import NOBODY, Index, InvariantViolation, Message, MessageKind
+
+COPY_BYTES_A_TICK: Final = 64 << 10
+"""A copy counts as lost if it is not acknowledged at this rate."""
+
+# --- Followers ----------------------------------------------------------------------------------------
+
+
+def acknowledge(s: State) -> None:
+    """Tells the leader, after the sync, where the log ends, and whether slots are missing."""
+    s.acknowledge = False
+    if s.leader != NOBODY:
+        has_gap = bool(s.held) or s.leader_last > (s.matched if s.skipped == UNKNOWN else s.log.last)
+        s.messages_after_sync.append(Message(
+            MessageKind.LOGGED, s.id, s.leader, s.term, index=s.log.last, commit=s.matched, reject=has_gap,
+            context=s.skipped + 1,
+        ))
+
+
+def trust(s: State, match: Index, commit: Index) -> None:
+    """Takes the leader's word that this log is the same as its own up to ``match``."""
+    if match > s.log.last:
+        raise InvariantViolation(f"replica {s.id} ends in {s.log.last}, but acknowledged {match}")
+    s.matched = max(s.matched, match)
+    s.commit = max(s.commit, min(commit, s.matched))
+
+
+def on_copy(s: State, m: Message) -> None:
+    """Takes a part of the leader's log."""
+    follow(s, m)
+    trust(s, m.index, m.commit)
+    adopt(s, m.entries, m.commit)
+    if s.log.last == m.entries[-1].index:
+        s.skipped = m.context - 1
+        log_held(s)
+    s.leader_last = max(s.leader_last, m.hint)
+    s.acknowledge = True
+
+
+def on_heartbeat(s: State, m: Message) -> None:
+    """Learns what is committed. Acknowledges again if the leader knows of less than its whole log."""
+    follow(s, m)
+    trust(s, m.hint, m.commit)
+    s.leader_last = max(s.leader_last, m.index)
+    s.acknowledge = s.acknowledge or m.hint < m.index
+    if not m.reject:
+        send(s, Message(MessageKind.HEARTBEAT_REPLY, s.id, m.sender, s.term, context=m.context))
+
+
+# --- The leader ---------------------------------------------------------------------------------------
+
+
+def on_logged(s: State, lead: Leading, p: Member, m: Message) -> None:
+    """Counts a member's log. What it has from the sequencer counts only if it has all no-ops."""
+    p.active = p.is_up = True
+    p.match = max(p.match, m.commit)
+    if m.context == s.skipped + 1:
+        p.logged = max(p.logged, m.index)
+        if p.id == lead.sequencer and m.index > lead.stamped:  # Its ORDERED left earlier, and was lost.
+            lead.stamped = m.index
+            decide(s, lead)
+    p.wants_copy = m.reject or p.match < lead.firm
+    resume(s, p)
+
+
+def resume(s: State, p: Member) -> None:
+    """Ends a member's wait for a snapshot if the log has what it lacks."""
+    if p.needs_snapshot and p.match + 1 >= s.log.first():
+        p.needs_snapshot, p.snapshot = False, Index(0)
+
+
+def advance_commit(s: State, lead: Leading) -> None:
+    """Commits the slots that a majority has durably, once that includes the view's first one. Ends a transfer
+    of the leadership when the other voter has everything."""
+    last = s.log.last
+    for p in lead.peers:
+        p.match = max(p.match, min(p.logged, last))
+    members, membership = lead.members, s.membership
+    index = joint_index(
+        [members[one].match for one in membership.incoming],
+        [members[one].match for one in membership.outgoing],
+    )
+    if index > s.commit and index >= lead.first:
+        s.commit = Index(index)
+    if s.transferee != NOBODY and not lead.pending and members[s.transferee].match == last == s.commit:
+        hand_over(s, members[s.transferee])
+
+
+def hand_over(s: State, p: Member) -> None:
+    """Asks a voter to begin the next view."""
+    send(s, Message(MessageKind.TIMEOUT_NOW, s.id, p.id, s.term, hint=p.match, commit=s.commit))
+
+
+def may_copy(s: State, p: Member) -> bool:
+    """Whether the member lacks slots of this log, and no copy is on its way."""
+    is_free = not p.copy_ticks or p.match >= p.copied
+    return p.wants_copy and is_free and p.match < s.log.last and not p.needs_snapshot
+
+
+def copy(s: State, lead: Leading, p: Member) -> None:
+    """Sends a member the next part of the log."""
+    entries = slice_after(s, p.match)
+    if not entries:
+        p.needs_snapshot = True
+        return
+    p.wants_copy, p.copied = False, entries[-1].index
+    p.copy_ticks = 1 + sum([len(entry.data) for entry in entries]) // COPY_BYTES_A_TICK
+    send(s, Message(
+        MessageKind.COPY, s.id, p.id, s.term, index=p.match, commit=s.commit, entries=entries,
+        hint=s.log.last, context=s.skipped + 1 if p.copied >= lead.firm else 0,
+    ))
+
+
+def send_heartbeats(s: State, lead: Leading) -> None:
+    """Sends every member a heartbeat. One that was heard since the last quorum check need not reply."""
+    context = s.reads.newest()
+    for p in lead.peers:
+        send(s, Message(
+            MessageKind.HEARTBEAT, s.id, p.id, s.term, index=s.log.last, commit=min(p.match, s.commit),
+            reject=p.active and p.is_up and not context, hint=p.match, context=context, clock=s.clock,
+        ))
+
+
+def on_heartbeat_reply(s: State, lead: Leading, p: Member, m: Message) -> None:
+    """Handles a sign of life, which confirms ReadIndex rounds."""
+    p.active = True
+    p.is_up = p.is_up or p.match >= lead.first
+    if m.context > p.context:
+        p.context = m.context
+        _confirm_reads(s, lead)
+
+
+def begin_reads(s: State, lead: Leading) -> None:
+    """Begins the ReadIndex round that reads have joined, once the leader knows the commit index."""
+    if s.commit >= lead.first and len(s.reads.rounds) < ROUNDS_MAX:
+        lead.own.context = s.reads.begin(s.commit)
+        send_heartbeats(s, lead)
+        _confirm_reads(s, lead)
+
+
+def _confirm_reads(s: State, lead: Leading) -> None:
+    members, membership = lead.members, s.membership
+    s.reads.confirm(joint_index(
+        [members[one].context for one in membership.incoming],
+        [members[one].context for one in membership.outgoing],
+    ))

@@ -1,0 +1,423 @@
+"""What a host asks of the protocol that orders a group's log, and the state that all such protocols keep.
+
+``replica.py`` is Raft, and ``nopaxos/`` NOPaxos. A *term* is the time of one leader; NOPaxos calls it a view.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from quorate.raftgroup.log import ENTRY_BYTES, Log
+from quorate.raftgroup.read_rounds import ReadRounds
+from quorate.raftgroup.types import (
+    NOBODY,
+    Config,
+    Entry,
+    EntryKind,
+    HardState,
+    Index,
+    InvariantViolation,
+    LogReader,
+    Membership,
+    Message,
+    Random,
+    Ready,
+    ReplicaId,
+    ReplicaStatus,
+    Role,
+    Term,
+)
+
+
+class Common:
+    """What a replica knows in any protocol."""
+
+    __slots__ = (
+        "applied", "clock", "commit", "config", "elapsed", "handed", "id", "leader", "log", "membership",
+        "messages", "messages_after_sync", "random", "reads", "role", "saved_commit", "saved_term",
+        "saved_vote", "term", "term_unsynced", "timeout", "transfer_elapsed", "transferee",
+        "uncommitted_bytes", "vote", "voters",
+    )
+
+    def __init__(
+        self, replica_id: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
+        applied: Index, config: Config, random: Random, unsynced: bool,
+    ) -> None:
+        self.id: Final = replica_id
+        self.config = config
+        self.random: Final = random
+        self.log: Final = Log(log, config.tail_bytes_max)
+        self.reads: Final = ReadRounds()
+        self.clock = 0
+
+        # The hard state, and what of it was last handed over for writing.
+        self.term = self.saved_term = hard_state.term
+        self.vote = self.saved_vote = hard_state.vote
+        self.commit = Index(max(hard_state.commit, applied))
+        self.saved_commit = hard_state.commit
+        self.term_unsynced = unsynced
+        """The term may not be durable yet, so messages of this term wait for a sync."""
+        self.applied = applied
+        self.handed = applied
+        """The last entry handed over for applying."""
+        if self.commit > self.log.last or self.term < self.log.last_term:
+            raise InvariantViolation(
+                f"replica {replica_id}: term {self.term} and commit {self.commit} do not fit a log that ends"
+                f" in {self.log.last_term}/{self.log.last}"
+            )
+
+        self.role: int = Role.FOLLOWER
+        self.leader = NOBODY
+        self.elapsed = 0
+        """Ticks since the leader was heard or the campaign began; on a leader, since the last quorum check.
+        """
+        self.timeout = random.randrange(config.election_ticks, 2 * config.election_ticks)
+        self.uncommitted_bytes = 0
+        self.transferee = NOBODY
+        self.transfer_elapsed = 0
+
+        self.membership = membership
+        self.voters = frozenset(membership.incoming + membership.outgoing)
+        self.messages: list[Message] = []
+        self.messages_after_sync: list[Message] = []
+
+
+def send(s: Common, message: Message) -> None:
+    """Sends a message that depends only on the term: at once, unless the term is not durable yet."""
+    (s.messages_after_sync if s.term_unsynced else s.messages).append(message)
+
+
+def random_timeout(s: Common) -> int:
+    """Ticks without a leader before a campaign (thesis, section 3.4)."""
+    return s.random.randrange(s.config.election_ticks, 2 * s.config.election_ticks)
+
+
+def hears_leader(s: Common) -> bool:
+    """Whether a leader was heard recently, so that this replica must not help to replace it (thesis, section
+    4.2.3)."""
+    return s.leader != NOBODY and s.elapsed < s.config.election_ticks
+
+
+def has_output(s: Common) -> bool:
+    """Whether there is something to write, send, apply or answer."""
+    return bool(
+        s.messages or s.messages_after_sync or s.log.unwritten <= s.log.last or _may_hand_out(s)
+        or s.term != s.saved_term or s.vote != s.saved_vote or s.reads.answered or s.reads.lost
+    )
+
+
+def take_output(s: Common, entries: Sequence[Entry], commit_trail_max: int) -> Ready:
+    """Hands over ``entries`` and all else that waits. The hard state is written if the term or vote is new,
+    or with entries if the saved commit index trails too far. A new commit index alone costs no write."""
+    hard_state: HardState | None = None
+    is_due = len(entries) > 0 and s.commit - s.saved_commit > commit_trail_max
+    if is_due or s.term != s.saved_term or s.vote != s.saved_vote:
+        s.saved_term, s.saved_vote, s.saved_commit = s.term, s.vote, s.commit
+        # The named tuple's constructor would cost more than the rest of this function.
+        hard_state = tuple.__new__(HardState, (s.term, s.vote, s.commit))
+    reads = s.reads
+    ready = Ready(
+        hard_state, entries, s.messages, s.messages_after_sync, _committed(s) if _may_hand_out(s) else (),
+        reads.answered, reads.lost,
+    )
+    # Hand over empty lists too: later messages belong to the next sync.
+    s.messages, s.messages_after_sync, reads.answered, reads.lost = [], [], [], []
+    return ready
+
+
+def _may_hand_out(s: Common) -> bool:
+    """Whether entries are committed that the host should apply next."""
+    return s.commit > s.handed and s.handed - s.applied < s.config.unapplied_max
+
+
+def _committed(s: Common) -> Sequence[Entry]:
+    """Takes the next entries to apply."""
+    entries = s.log.slice(Index(s.handed + 1), Index(s.commit + 1), s.config.committed_bytes_max)
+    s.handed = entries[-1].index
+    if s.uncommitted_bytes:
+        for entry in entries:
+            if entry.term == s.term:
+                s.uncommitted_bytes -= len(entry.data) + ENTRY_BYTES
+    return entries
+
+
+def note_applied(s: Common, index: Index) -> None:
+    """The host has applied all entries up to ``index``."""
+    if index > s.handed or index < s.applied:
+        raise InvariantViolation(f"applied {index}, with {s.applied} to {s.handed} possible")
+    s.applied = index
+
+
+class Ordering:
+    """One member of a group. No method blocks.
+
+    The host feeds it, takes :meth:`ready`, and carries that out in this order:
+
+    1. Write the entries and the hard state, without a sync. Writes must follow the order of the Readies.
+    2. Send the messages that may leave at once.
+    3. Apply the committed entries, and call :meth:`applied_to`.
+    4. After a sync of everything written so far, send the remaining messages and call :meth:`synced`.
+
+    What a Ready contains is never changed afterwards.
+    """
+
+    __slots__ = ("_common",)
+
+    def __init__(self, common: Common) -> None:
+        self._common: Final = common
+
+    # --- State --------------------------------------------------------------------------------------
+
+    @property
+    def id(self) -> ReplicaId:
+        """The replica's id."""
+        return self._common.id
+
+    @property
+    def term(self) -> Term:
+        """The current term."""
+        return self._common.term
+
+    @property
+    def vote(self) -> ReplicaId:
+        """The replica that it helps to lead the current term, else ``NOBODY``."""
+        return self._common.vote
+
+    @property
+    def role(self) -> int:
+        """One of :class:`Role`."""
+        return self._common.role
+
+    @property
+    def leader(self) -> ReplicaId:
+        """The current term's leader if known, else ``NOBODY``."""
+        return self._common.leader
+
+    @property
+    def has_leader(self) -> bool:
+        """Whether this replica leads, or has heard its leader within the election timeout."""
+        return self._common.role == Role.LEADER or hears_leader(self._common)
+
+    @property
+    def is_stable(self) -> bool:
+        """Whether this replica leads, or no heartbeat of its leader is overdue."""
+        s = self._common
+        return s.role == Role.LEADER or (s.leader != NOBODY and s.elapsed <= s.config.heartbeat_ticks)
+
+    @property
+    def commit(self) -> Index:
+        """The last index known to be committed."""
+        return self._common.commit
+
+    @property
+    def applied(self) -> Index:
+        """The last index that the host has applied."""
+        return self._common.applied
+
+    @property
+    def last_index(self) -> Index:
+        """The last index of the log, written or not."""
+        return self._common.log.last
+
+    @property
+    def membership(self) -> Membership:
+        """The applied membership."""
+        return self._common.membership
+
+    @property
+    def is_voter(self) -> bool:
+        """Whether this replica votes, by the applied membership."""
+        return self._common.id in self._common.voters
+
+    @property
+    def is_handing_over(self) -> bool:
+        """Whether a leadership transfer is under way. Proposals are refused meanwhile."""
+        return self._common.transferee != NOBODY
+
+    @property
+    def clock(self) -> int:
+        """The log time in ms that heartbeats carry. The host sets it."""
+        return self._common.clock
+
+    @clock.setter
+    def clock(self, clock: int) -> None:
+        self._common.clock = clock
+
+    @property
+    def log_memory_bytes(self) -> int:
+        """The approximate memory of the entries that the replica keeps."""
+        return self._common.log.memory_bytes
+
+    def trim_log_memory(self, goal: int) -> None:
+        """Drops applied entries from memory, down to ``goal`` bytes of entries. The store has them."""
+        self._common.log.trim(goal, self.applied)
+
+    def retime(self, config: Config) -> None:
+        """Takes other timeouts, which begin now."""
+        s = self._common
+        s.config = config
+        s.elapsed, s.timeout = 0, random_timeout(s)
+
+    @abstractmethod
+    def status(self) -> ReplicaStatus:
+        """A copy of the state, for people and checks."""
+
+    # --- In and out ---------------------------------------------------------------------------------
+
+    @abstractmethod
+    def tick(self, number: int | None = None) -> None:
+        """Advances time by one tick, see :class:`Config`. The host numbers its ticks, so that all its groups
+        send heartbeats at the same ones. Without a number each group counts by itself."""
+
+    @abstractmethod
+    def step(self, message: Message) -> None:
+        """Handles a message from another member. Late, repeated or unknown messages are ignored. Raises
+        :class:`InvariantViolation` if the message contradicts committed entries."""
+
+    @abstractmethod
+    def propose(self, data: bytes, kind: int = EntryKind.NORMAL) -> Index | None:
+        """Has an entry of the current term ordered. Returns its index, without counting this term's entries
+        of ``EntryKind.NO_OP``. While the term lasts, each proposal is committed once, and in order. When it
+        ends, any of the remaining ones may be committed, in order too.
+
+        Returns None, with nothing proposed, if this replica does not lead, transfers its leadership, or has
+        too much uncommitted; also if an earlier change of membership must be applied first.
+        """
+
+    def read(self) -> int | None:
+        """Joins the ReadIndex round that begins with the next :meth:`ready`. Its context comes back in
+        ``Ready.reads`` or ``Ready.lost_reads``. None if this replica does not lead."""
+        s = self._common
+        return s.reads.join() if s.role == Role.LEADER else None
+
+    @property
+    @abstractmethod
+    def has_ready(self) -> bool:
+        """Whether :meth:`ready` may return something, as far as that is known without creating it."""
+
+    @property
+    def has_work(self) -> bool:
+        """Whether the last message or sync left something for :meth:`ready`. Most acknowledgements do not:
+        the quorum is complete already, or still incomplete."""
+        return self.has_ready
+
+    @abstractmethod
+    def ready(self) -> Ready | None:
+        """Returns what the host must do, see :class:`Ready`, or None. Each Ready is limited, so more may
+        follow at once."""
+
+    @abstractmethod
+    def synced(self, term: Term, index: Index) -> None:
+        """Everything written up to the entry (``term``, ``index``) is durable. Call this for the last entry
+        of each Ready that has entries, in their order."""
+
+    def applied_to(self, index: Index) -> None:
+        """The host has applied all entries up to ``index``."""
+        note_applied(self._common, index)
+
+    # --- Leaders and members ------------------------------------------------------------------------
+
+    @abstractmethod
+    def campaign(self, *, force: bool = False, repeats: bool = True) -> None:
+        """Asks now whether the others would follow this replica, and if it ``repeats`` that, at short
+        intervals. With ``force`` it begins a term without asking. Does nothing if this replica leads, is no
+        voter or cannot lead yet."""
+
+    @abstractmethod
+    def leader_down(self) -> None:
+        """Forgets the leader, whose node is known to be down, so that this replica does not refuse other
+        candidates. Campaigns in 1 to 3 ticks. Does nothing if this replica follows no leader."""
+
+    @abstractmethod
+    def unreachable(self, replica: ReplicaId) -> None:
+        """The connection to a member was lost, and messages with it."""
+
+    @abstractmethod
+    def transfer(self, to: ReplicaId) -> None:
+        """Transfers the leadership to a voter once it has the whole log. Given up after ``election_ticks``.
+        Does nothing if this replica does not lead."""
+
+    @abstractmethod
+    def tell_commit(self) -> None:
+        """Tells the other members the commit index at once, if this replica leads. Otherwise they learn it
+        with the next heartbeat at the latest."""
+
+    @abstractmethod
+    def is_up_to_date(self, member: ReplicaId, entries: int) -> bool:
+        """On a leader: whether the member receives entries, and lacks at most this many."""
+
+    @abstractmethod
+    def set_membership(self, membership: Membership) -> None:
+        """A new membership takes effect, because its entry was applied."""
+
+    @abstractmethod
+    def spread_membership(self) -> bool:
+        """On a leader: whether a majority of the voters knows that the present membership is committed. If
+        not, sees to it.
+
+        Until then a voter may still need the votes of replicas that have left the group, so these must stay.
+        """
+
+    # --- Snapshots ----------------------------------------------------------------------------------
+
+    @property
+    @abstractmethod
+    def needing_snapshot(self) -> tuple[ReplicaId, ...]:
+        """On a leader: the members that need entries cut from the log, and are not being sent a snapshot.
+        They get only heartbeats. Cheap while there are none."""
+
+    @abstractmethod
+    def snapshot_sending(self, member: ReplicaId, index: Index) -> None:
+        """The host begins to send the state as of ``index`` to a member in :attr:`needing_snapshot`."""
+
+    @abstractmethod
+    def awaits_snapshot(self, member: ReplicaId) -> bool:
+        """Whether a snapshot is being sent to the member, and it still needs it, as far as this leader knows.
+        """
+
+    @abstractmethod
+    def snapshot_installed(self, member: ReplicaId, index: Index) -> None:
+        """The member has durably installed the state as of ``index``, or nothing if that is 0. It gets
+        entries from there on, unless they were cut away meanwhile."""
+
+    def snapshot_failed(self, member: ReplicaId) -> None:
+        """The snapshot was not installed: the member is in :attr:`needing_snapshot` again."""
+        self.snapshot_installed(member, Index(0))
+
+    @abstractmethod
+    def unneeded_by(self, members: Collection[ReplicaId]) -> Index:
+        """On a leader: the last entry that none of these members needs any more. Each has it, or is being
+        sent a snapshot that includes it. Members that wait for a snapshot do not count."""
+
+    # --- For many groups on a node. A protocol works without these ----------------------------------
+
+    @property
+    def is_ahead(self) -> bool:
+        """Whether the group has no leader yet because the log of a candidate was behind this one. Then this
+        replica should stand itself."""
+        return False
+
+    def may_rest(self, missing: Collection[ReplicaId] = ()) -> bool:
+        """Whether the group needs no ticks now. On a leader: every member has the whole log, knows that, and
+        rests; so does a quorum if some are ``missing``, whose nodes are down."""
+        return False
+
+    def is_at_rest(self, member: ReplicaId) -> bool:
+        """On a leader: whether the member has the whole log and rests, as far as this leader knows."""
+        return False
+
+    def greet(self, member: ReplicaId) -> None:
+        """On a leader at rest: sends a heartbeat now to a member that may not know this leader."""
+        return
+
+    def leader_silent(self) -> None:
+        """Counts as if no heartbeat had come for ``election_ticks``, since the leader's node is silent. Does
+        nothing unless the group rests."""
+        return
+
+    def leader_returned(self) -> bool:
+        """Ends :meth:`leader_silent`, since the leader's node gives signs of life again. Returns whether this
+        replica still follows that leader, and rests again."""
+        return False
