@@ -95,7 +95,7 @@ def on_submit(s: State, m: Message) -> None:
 def on_ordered(s: State, m: Message) -> None:
     """Takes entries with their slots, from the sequencer or as a peer's reply about a gap."""
     lead = s.leading
-    if lead is None and s.held_bytes > 2 * s.config.inflight_bytes_max:  # It is far behind.
+    if lead is None and s.held_bytes > 2 * s.config.append_bytes_max:  # It is far behind.
         s.held.clear()
         s.held_bytes = 0
     for at, entry in enumerate(m.entries):

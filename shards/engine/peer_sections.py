@@ -65,7 +65,7 @@ class PeerSections:
     def _step(self, node: NodeId, group: GroupId, message: Message) -> None:
         driver = self._groups.all.get(group)
         if driver is not None and message.receiver == driver.replica.id:
-            if self._disk.shortage and self._lacks_space_for(message):
+            if self._disk.shortage and self._lacks_space_for(driver, message):
                 return
             if self._lost_ppm and self._random.randrange(0, 1_000_000) < self._lost_ppm:
                 return
@@ -75,10 +75,12 @@ class PeerSections:
             if driver.step(message) or driver.is_resting:
                 self._groups.active[group] = driver
 
-    def _lacks_space_for(self, message: Message) -> bool:
-        """Whether to drop the message, as the network might: the leader sends entries again."""
+    def _lacks_space_for(self, driver: GroupDriver, message: Message) -> bool:
+        """Whether to drop the message, as the network might: the leader sends entries again. It takes its
+        own, since it cannot hand over before they are in its log."""
         if message.entries:
-            return self._disk.shortage == Shortage.SEVERE
+            is_own = driver.leads and message.term == driver.replica.term
+            return self._disk.shortage == Shortage.SEVERE and not is_own
         return message.kind == MessageKind.TIMEOUT_NOW
 
     def _snapshot(self, now_ms: int, node: NodeId, payload: bytes) -> None:
