@@ -23,7 +23,7 @@ def test_clusters_hold_while_they_get_a_new_release() -> None:
 @pytest.mark.interpreted
 @pytest.mark.parametrize(
     ("name", "first"),
-    [("new-types-at-every-level", 10), ("balancer-ignores-the-level", 20), ("level-raised-too-early", 4)],
+    [("new-types-at-every-level", 20), ("balancer-ignores-the-level", 20), ("level-raised-too-early", 4)],
 )
 def test_planted_writers_that_do_not_check_the_level_are_noticed(name: str, first: int) -> None:
     seeds = range(first, first + 10)
