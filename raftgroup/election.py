@@ -5,19 +5,14 @@ from __future__ import annotations
 from typing import Final
 
 from quorate.raftgroup.leading import become_leader, quorum_heard, send_heartbeats
-from quorate.raftgroup.ordering import hears_leader, random_timeout
+from quorate.raftgroup.ordering import FAILURES_MAX, QUICK_TICKS, hears_leader, random_timeout
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.resting import does_not_rest, may_follower_rest
 from quorate.raftgroup.state import State, become_follower, enter_term
 from quorate.raftgroup.types import NOBODY, Message, MessageKind, Role, Term
 
-QUICK_PREVOTES: Final = 8
-QUICK_TICKS: Final = (2, 5)
-"""Ticks between pre-votes while the leader is known to be down."""
 RETRY_TICKS: Final = (2, 7)
 """Ticks until a candidate tries again after a voter has refused it."""
-FAILURES_MAX: Final = 2
-"""A candidate's timeout doubles with each failed election, up to this many times."""
 
 
 def tick_leader(s: State, number: int | None) -> None:

@@ -200,7 +200,7 @@ def _ask_empty(s: State, p: Progress) -> None:
     """
     previous = Index(p.next - 1)
     term = s.log.term(previous)
-    if term is None:  # What is on its way may be lost, and the log no longer has it.
+    if term is None:  # The entries in flight may be lost, and the log has dropped them.
         p.need_snapshot()
         s.may_need_snapshot = True
     else:

@@ -30,6 +30,13 @@ from quorate.raftgroup.types import (
     Term,
 )
 
+QUICK_PREVOTES: Final = 8
+"""How often a voter asks the others at short intervals, when it knows that the leader is down."""
+QUICK_TICKS: Final = (2, 5)
+"""The range of those intervals."""
+FAILURES_MAX: Final = 2
+"""A candidate's timeout doubles with each failed election, up to this many times: syncs may be slow."""
+
 
 class Common:
     """What a replica knows in any protocol."""
@@ -182,7 +189,7 @@ class Ordering:
 
     @property
     def vote(self) -> ReplicaId:
-        """The replica that it helps to lead the current term, else ``NOBODY``."""
+        """The candidate or leader that it supports in the current term, else ``NOBODY``."""
         return self._common.vote
 
     @property

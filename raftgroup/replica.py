@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 from quorate.raftgroup.election import (
-    QUICK_PREVOTES,
     accept_term,
     ask_prevotes,
     may_campaign,
@@ -37,7 +36,14 @@ from quorate.raftgroup.leading import (
     tell_commit,
     transfer,
 )
-from quorate.raftgroup.ordering import Ordering, has_output, hears_leader, note_applied, take_output
+from quorate.raftgroup.ordering import (
+    QUICK_PREVOTES,
+    Ordering,
+    has_output,
+    hears_leader,
+    note_applied,
+    take_output,
+)
 from quorate.raftgroup.progress import ProgressState
 from quorate.raftgroup.resting import may_follower_rest, may_leader_rest
 from quorate.raftgroup.state import State

@@ -253,3 +253,5 @@ class ReplicaStatus(NamedTuple):
     """On a leader, each member's acknowledged index; else empty."""
     snapshot_needed: tuple[ReplicaId, ...] = ()
     """On a leader: the members that need a snapshot, since the log no longer has their next entries."""
+    sequencer: ReplicaId = NOBODY
+    """On a leader: the member that numbers the entries, if the protocol has such a role."""

@@ -7,7 +7,7 @@ from typing import Final
 
 from quorate.raftgroup.nopaxos import sequencing, syncing, views
 from quorate.raftgroup.nopaxos.state import Leading, Member, State, become_follower, enter_view, follow
-from quorate.raftgroup.ordering import Ordering, has_output, take_output
+from quorate.raftgroup.ordering import QUICK_PREVOTES, Ordering, has_output, take_output
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.types import (
     NOBODY,
@@ -43,7 +43,7 @@ _HANDLERS: Final[dict[int, Callable[[State, Message], None]]] = {
     MessageKind.FETCHED: views.on_fetched,
 }
 _OF_LEADERS: Final = (MessageKind.HEARTBEAT, MessageKind.SUBMIT, MessageKind.VIEW_REQUEST)
-"""A sender of these is told when its view is over."""
+"""Only leaders and candidates send these. If one comes from an old view, the reply names the new one."""
 
 
 class NoPaxosReplica(Ordering):
@@ -63,10 +63,9 @@ class NoPaxosReplica(Ordering):
 
     @property
     def is_stable(self) -> bool:
-        s = self._state
-        if s.leading is not None:
-            return not s.leading.pending  # Only ticks show that the last ones were lost.
-        return s.leader != NOBODY and s.elapsed <= s.config.heartbeat_ticks
+        lead = self._state.leading
+        # A leader needs ticks to notice that its last submissions were lost.
+        return super().is_stable if lead is None else not lead.pending
 
     def status(self) -> ReplicaStatus:
         s = self._state
@@ -74,6 +73,7 @@ class NoPaxosReplica(Ordering):
         return ReplicaStatus(
             s.id, s.role, s.term, s.vote, s.leader, s.commit, s.applied, s.log.last,
             {p.id: p.match for p in members}, tuple(p.id for p in members if p.needs_snapshot),
+            NOBODY if s.leading is None else s.leading.sequencer,
         )
 
     def tick(self, number: int | None = None) -> None:
@@ -160,7 +160,7 @@ class NoPaxosReplica(Ordering):
     def campaign(self, *, force: bool = False, repeats: bool = True) -> None:
         s = self._state
         if s.id in s.voters and s.role not in (Role.LEADER, Role.CANDIDATE):
-            s.hurry = views.HURRIED if repeats else 0
+            s.hurry = QUICK_PREVOTES if repeats else 0
             if force:
                 views.change_view(s)
             else:
@@ -170,7 +170,7 @@ class NoPaxosReplica(Ordering):
         s = self._state
         if s.role == Role.FOLLOWER and s.trusted != NOBODY:
             become_follower(s)
-            s.hurry, s.timeout = views.HURRIED, s.random.randrange(1, 4)
+            s.hurry, s.timeout = QUICK_PREVOTES, s.random.randrange(1, 4)
 
     def unreachable(self, replica: ReplicaId) -> None:
         s, p = self._state, self._member(replica)

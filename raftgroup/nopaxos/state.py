@@ -208,7 +208,7 @@ def follow(s: State, m: Message) -> None:
 
 
 def release(s: State, slot: int) -> None:
-    """Forgets what is held for a slot."""
+    """Drops the sequencer's entry for a slot from ``held``."""
     held = s.held.pop(slot, None)
     if held is not None:
         s.held_bytes -= len(held[1].data) + ENTRY_BYTES

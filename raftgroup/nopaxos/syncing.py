@@ -6,6 +6,7 @@ One kind of message, COPY, brings a follower a new view's log, a no-op, or the s
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from quorate.raftgroup.nopaxos.sequencing import decide, log_held
@@ -53,7 +54,7 @@ def on_copy(s: State, m: Message) -> None:
 
 
 def on_heartbeat(s: State, m: Message) -> None:
-    """Learns what is committed. Acknowledges again if the leader knows of less than its whole log."""
+    """Learns what is committed. Repeats its acknowledgement if the leader still waits for one."""
     follow(s, m)
     trust(s, m.hint, m.commit)
     s.leader_last = max(s.leader_last, m.index)
@@ -90,11 +91,7 @@ def advance_commit(s: State, lead: Leading) -> None:
     last = s.log.last
     for p in lead.peers:
         p.match = max(p.match, min(p.logged, last))
-    members, membership = lead.members, s.membership
-    index = joint_index(
-        [members[one].match for one in membership.incoming],
-        [members[one].match for one in membership.outgoing],
-    )
+    members, index = lead.members, _of_majority(s, lead, lambda p: p.match)
     if index > s.commit and index >= lead.first:
         s.commit = Index(index)
     if s.transferee != NOBODY and not lead.pending and members[s.transferee].match == last == s.commit:
@@ -154,8 +151,13 @@ def begin_reads(s: State, lead: Leading) -> None:
 
 
 def _confirm_reads(s: State, lead: Leading) -> None:
+    s.reads.confirm(_of_majority(s, lead, lambda p: p.context))
+
+
+def _of_majority(s: State, lead: Leading, reached: Callable[[Member], int]) -> int:
+    """The highest number that a majority of the voters has reached."""
     members, membership = lead.members, s.membership
-    s.reads.confirm(joint_index(
-        [members[one].context for one in membership.incoming],
-        [members[one].context for one in membership.outgoing],
-    ))
+    return joint_index(
+        [reached(members[one]) for one in membership.incoming],
+        [reached(members[one]) for one in membership.outgoing],
+    )

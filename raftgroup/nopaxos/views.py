@@ -24,7 +24,7 @@ from quorate.raftgroup.nopaxos.state import (
     slice_after,
 )
 from quorate.raftgroup.nopaxos.syncing import send_heartbeats, trust
-from quorate.raftgroup.ordering import random_timeout, send
+from quorate.raftgroup.ordering import FAILURES_MAX, QUICK_TICKS, random_timeout, send
 from quorate.raftgroup.quorum import Vote, joint_vote
 from quorate.raftgroup.types import (
     NOBODY,
@@ -38,10 +38,6 @@ from quorate.raftgroup.types import (
     Term,
 )
 
-HURRIED: Final = 8
-"""How often a voter asks at short intervals, when it knows that the leader is down."""
-FAILURES_MAX: Final = 2
-"""A candidate's time doubles with each failed view change, up to this many times: syncs may be slow."""
 UNAPPLIED_MAX: Final = 256
 """A candidate that has more to apply does so before it leads."""
 
@@ -49,12 +45,12 @@ UNAPPLIED_MAX: Final = 256
 
 
 def suspect(s: State) -> None:
-    """Asks the voters whether they miss a leader, too. So a replica that is cut off disturbs nobody."""
+    """Asks the voters whether they have lost the leader, too. One replica that is cut off ends no view."""
     become_follower(s)
     s.role = Role.PRE_CANDIDATE
     if s.hurry:
         s.hurry -= 1
-        s.timeout = s.random.randrange(2, 5)
+        s.timeout = s.random.randrange(*QUICK_TICKS)
     s.agreed = {s.id: True}
     for voter in sorted(s.voters - {s.id}):
         s.messages.append(Message(MessageKind.SUSPECT, s.id, voter, Term(0)))

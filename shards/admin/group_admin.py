@@ -164,7 +164,9 @@ def describe_replica(driver: GroupDriver) -> dict[str, Any]:
         {"replica": replica, "node": node, "match": status.match.get(replica)}
         for replica, node in sorted(driver.leadership.nodes.items())
     ]
+    sequencer = driver.leadership.nodes.get(status.sequencer)
     return {
+        **({} if sequencer is None else {"sequencer": sequencer}),
         "group": driver.group, "role": ROLES[status.role], "leader": driver.leader_node,
         "term": status.term, "commit": status.commit, "applied": status.applied,
         "first": driver.log.first_index(), "last": status.last, "revision": applier.revision,

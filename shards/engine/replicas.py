@@ -141,8 +141,9 @@ class Replicas:
         """Creates replicas. Everything that they start from is written at once, before they send anything."""
         batch = self._writer.batch()
         created: list[GroupDriver] = []
-        if wanted and self._placement.names_ordering and self._groups[SYSTEM_GROUP].applying.is_dirty:
-            self._groups[SYSTEM_GROUP].flush(batch)  # So that the next start knows their protocol.
+        system = self._groups.get(SYSTEM_GROUP)
+        if wanted and system is not None and system.applying.is_dirty:
+            system.flush(batch)  # So that the next start knows their protocol.
         for stored, slots, _ in wanted:
             driver = self.open(stored)
             driver.applier.initialize(slots)

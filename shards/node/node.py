@@ -215,20 +215,14 @@ async def _run(
         process=itself, audit=audit, state_changed=follower.follow, level_raised=follower.raise_level,
     )
     engine.start()
-    if engine.cluster is not None and config.ordering not in (None, ordering_of(engine.cluster)):
-        log.warning(
-            "the protocol was fixed when the cluster was founded; --ordering changes nothing: use `quorate "
-            "snapshot save`, and `quorate snapshot restore --ordering`",
-            ordering=ordering_of(engine.cluster), asked=config.ordering,
-        )
     own = NodeInfo(
         node, config.name, address_text(config.advertise), address_text(config.cluster[config.name]),
         directory.store_id,
     )
     engine.register(own, config.labels)
+    _warn_of_ignored_options(config, engine, is_founder=admission is None)
     founder: Founder | Joined
     if admission is None:
-        _warn_of_ignored_options(config, engine)
         founder = _founder(config, directory, engine)
     else:
         engine.join(admission.replica, dict(admission.system_nodes))
@@ -586,11 +580,19 @@ def _founder(config: NodeConfig, directory: FoundingRecord, engine: Engine) -> F
         raise StartError(f"the founding record cannot be written: {error.strerror}") from error
 
 
-def _warn_of_ignored_options(config: NodeConfig, engine: Engine) -> None:
+def _warn_of_ignored_options(config: NodeConfig, engine: Engine, *, is_founder: bool) -> None:
     """Warns if the options differ from those that the cluster was founded with."""
     shard_map, state = engine.shard_map, engine.cluster
-    if shard_map is None or state is None or state.founders or state.founded_groups != state.next_group - 1:
-        return  # The cluster has not formed yet, or its groups have changed since.
+    if shard_map is None or state is None:
+        return  # The cluster has not formed yet.
+    if config.ordering not in (None, ordering_of(state)):
+        log.warning(
+            "the protocol was fixed when the cluster was founded; --ordering changes nothing: use `quorate "
+            "snapshot save`, and `quorate snapshot restore --ordering`",
+            ordering=ordering_of(state), asked=config.ordering,
+        )
+    if not is_founder or state.founders or state.founded_groups != state.next_group - 1:
+        return  # The other options are only for founders, and for the groups that they began with.
     groups = [info for group, info in shard_map.groups.items() if group != SYSTEM_GROUP]
     if len(groups) != config.groups:
         log.warning(

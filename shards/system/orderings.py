@@ -25,7 +25,7 @@ def open_replica(
     ordering: str, replica: ReplicaId, membership: Membership, hard_state: HardState, log: LogReader,
     applied: Index, config: Config, random: Random, *, unsynced: bool = False,
 ) -> Ordering:
-    """Starts a replica of that protocol from what is stored."""
+    """Opens a stored replica with the protocol that ``ordering`` names."""
     if ordering == RAFT:
         return Replica(replica, membership, hard_state, log, applied, config, random, unsynced=unsynced)
     from quorate.raftgroup.nopaxos.replica import NoPaxosReplica  # which Raft's clusters do not load

@@ -119,11 +119,6 @@ class Placement:
         """The protocol for a replica that opens here."""
         return RAFT if group == SYSTEM_GROUP else ordering_of(self._cluster.state)
 
-    @property
-    def names_ordering(self) -> bool:
-        """Whether data groups have another protocol than a node assumes that lacks the state."""
-        return ordering_of(self._cluster.state) != ordering_of(None)
-
     def nodes_of(self, group: GroupId) -> dict[ReplicaId, NodeId]:
         """The nodes of the group's replicas, as far as known."""
         state = self._cluster.state

@@ -64,7 +64,7 @@ class Setting:
     LEADER_ZONE: Final = "leader-zone"
     """The zone whose nodes should lead the groups."""
     ORDERING: Final = "ordering"
-    """The protocol of the data groups, unless it is Raft; see ``orderings.py``."""
+    """The protocol of the data groups; Raft if it is not set. See ``orderings.py``."""
     TIMING: Final = "timing"
     """Election timeout and heartbeat interval, in milliseconds; see ``timing.py``."""
     SLOTS: Final = "slots"

@@ -57,6 +57,22 @@ def test_a_lost_node_is_replaced_and_its_successor_counts(tmp_path):
 
 
 @slow
+def test_a_group_names_its_sequencer_and_gets_another_when_that_is_killed(tmp_path):
+    with computers_of(tmp_path, 3, 1, *NOPAXOS) as computers:
+
+        def show(group):
+            return json.loads(computers.run("group", "show", f"{group}", "-w", "json").stdout)
+
+        assert computers.add_to_all() == 1
+        assert "sequencer" not in show(0)
+        lost = show(1)["sequencer"]
+        computers.kill(int(lost.removeprefix("n")))
+        assert computers.add_to_all() == 2
+        shown = show(1)
+        assert {shown["leader"], shown["sequencer"], lost} == {"n1", "n2", "n3"}
+
+
+@slow
 def test_a_backup_is_restored_into_either_ordering(tmp_path):
     backup = tmp_path / "backup"
     for count, wanted in enumerate(("nopaxos", "raft", "nopaxos"), start=1):

@@ -76,7 +76,8 @@ async def show(group: Whole, /, *, common: Common = DEFAULTS) -> int:
         }
         for one in report["replicas"]
     ]
-    record = {**report, "leader": node_name(shard_map, report["leader"])}
+    roles = [role for role in ("leader", "sequencer") if role in report]
+    record = report | {role: node_name(shard_map, report[role]) for role in roles}
     if common.write in ("json", "jsonl"):
         return await write_result(common.write, Answer({**record, "replicas": replicas}))
     names = [*_FIRST, *(name for name in sorted(record) if name not in (*_FIRST, *_HIDDEN))]
