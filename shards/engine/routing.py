@@ -9,6 +9,7 @@ from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.records import decode_query, encode_answer, is_follower_read
 from quorate.shards.engine.known_partitions import KnownPartitions
+from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.group.groups import Groups
 from quorate.shards.group.linearizable_reads import LeaseCheck
 from quorate.shards.messages.forwarding import Forwarding
@@ -101,23 +102,30 @@ class Routing:
 
     def next_node(self, group: GroupId) -> NodeId | None:
         """The node to forward a request to whose group is not led here."""
-        driver = self._groups.all.get(group)
-        if driver is not None and (driver.replica.leader or driver.replica.is_voter):
+        driver = self._knowing_leader(group)
+        if driver is not None:
             return driver.leader_node
-        shard_map = self._cluster.shard_map
-        if shard_map is None or group not in shard_map.groups:
-            return None
-        return self._forwarding.node_for(group, (node for _, node in shard_map.groups[group].replicas))
+        nodes = self._nodes_of(group)
+        return self._forwarding.node_for(group, nodes) if nodes else None
 
     def next_nodes(self, group: GroupId) -> list[NodeId]:
         """The connected nodes that may lead a group which is not led here, the likeliest first. A node
         without a replica learns of a new leader only by the calls that it forwards, so it names them all."""
-        first, shard_map, driver = self.next_node(group), self._cluster.shard_map, self._groups.all.get(group)
+        first = self.next_node(group)
         found = [] if first is None else [first]
-        is_told = driver is not None and (driver.replica.leader or driver.replica.is_voter)
-        if not is_told and shard_map is not None and group in shard_map.groups:
-            found += [node for _, node in shard_map.groups[group].replicas if node != first]
+        if self._knowing_leader(group) is None:
+            found += [node for node in self._nodes_of(group) if node != first]
         return [node for node in found if node in self._forwarding.up]
+
+    def _knowing_leader(self, group: GroupId) -> GroupDriver | None:
+        """The group's replica on this node, if new leaders make themselves known to it."""
+        driver = self._groups.all.get(group)
+        return driver if driver is not None and (driver.replica.leader or driver.replica.is_voter) else None
+
+    def _nodes_of(self, group: GroupId) -> list[NodeId]:
+        shard_map = self._cluster.shard_map
+        info = None if shard_map is None else shard_map.groups.get(group)
+        return [] if info is None else [node for _, node in info.replicas]
 
     def confirm_lease(self, now_ms: int, group: GroupId, asked: LeaseCheck) -> bool:
         """Lets the group confirm a lease, if it is led here. Returns whether it is."""

@@ -5,10 +5,14 @@ import shutil
 import signal
 
 import pytest
+import trio
 
 import quorate.blocking
 from quorate.ops.cli import app
-from tests.helpers.computers import computers_of, even
+from quorate.router.wire.connection import encode_hello
+from quorate.router.wire.frames import FrameKind, decode_control, encode_control
+from tests.helpers.by_hand import FrameStream
+from tests.helpers.computers import NAMES, computers_of, even
 from tests.helpers.devprocess import quorate as command
 from tests.helpers.waiting import GUARD_S, wait_until
 
@@ -85,16 +89,34 @@ def test_watches_follow_their_groups_when_all_replicas_move_to_other_processes(t
                 assert next(events).value == number
 
 
+async def keep_alive(address, sessions):
+    """Sends a node one keepalive, and waits until each group has confirmed it."""
+    host, port = address.split(":")
+    leases = [[one["group"], one["number"]] for one in sessions]
+    async with await trio.open_tcp_stream(host, int(port)) as stream:
+        asked = encode_control(FrameKind.KEEPALIVE, [1, bytes.fromhex(sessions[0]["id"]), leases])
+        await stream.send_all(encode_hello("test") + asked)
+        frames, confirmed = FrameStream(stream), []
+        while len(confirmed) < len(leases):
+            kind, body = await frames.next()
+            if kind == FrameKind.KEEPALIVE_REPLY:
+                confirmed += decode_control(body)[0][1]
+
+
 @slow
-def test_each_process_answers_about_groups_that_are_not_led_where_they_are_preferred(tmp_path):
+def test_each_process_finds_groups_that_are_not_led_where_they_are_preferred(tmp_path):
     with computers_of(tmp_path, 3, 2) as computers:
         computers.wait_for(even([1, 2, 3], 2))
         assert computers.run("pause").returncode == 0
         with quorate.blocking.connect(computers.url) as client:
+            for name in NAMES:
+                client.lock(name).acquire()
             for group in range(1, 7):
                 found = client.admin("group", group)
                 other = next(one["node"] for one in found["replicas"] if one["node"] != found["leader"])
                 assert computers.run("group", "move-leader", f"{group}", f"{other}").returncode == 0
+            sessions = [client.admin("sessions", group, 0)["sessions"][0] for group in range(1, 7)]
+            trio.run(keep_alive, computers.address(2, 1), sessions)
         for offset in (0, 1):
             done = command("group", "ls", url=f"quorate://{computers.address(1, offset)}")
             assert done.returncode == 0, done.stderr
