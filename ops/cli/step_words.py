@@ -10,6 +10,7 @@ import json
 import re
 from typing import Final
 
+from quorate.ops.cli.exits import notice
 from quorate.ops.cli.values import DoubleQuoted
 
 _SPACES: Final = " \t\r\n"
@@ -33,8 +34,15 @@ def split_step(text: str) -> list[str]:
     while at < len(text):
         word, end = _word(text, at)
         words.append(word)
+        _warn_of_backslashes(text[at:end], word)
         at = _behind(_GAP, text, end)
     return words
+
+
+def _warn_of_backslashes(typed: str, word: str) -> None:
+    """A backslash before a letter or a digit protects nothing, so it was probably meant as text."""
+    if word != typed and any((found[1] or "").isalnum() for found in _QUOTED.finditer(typed)):
+        notice(f"{typed} is read as {word}, as in a shell; put it in single quotes to keep its backslashes")
 
 
 def _behind(pattern: re.Pattern[str], text: str, at: int) -> int:

@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     from quorate.shards.node.node import RunningNode
 
 PROCESSES_MAX: Final = 32
-STOP_S: Final = 60.0
-"""For a node to hand its leaderships over, and to close its store."""
+STOP_S: Final = 25.0
+"""For a node to hand its leaderships over, and to close its store. The systemd unit allows 30 s."""
 _LOOK_S: Final = 0.2
 _STARTING: Final = "its process to start"
 Served = Callable[[], Awaitable[None]]

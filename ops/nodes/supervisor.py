@@ -99,7 +99,8 @@ async def supervise(
             was_ready = await _Output(process, service, events).read()
             code = await process.wait()
         finally:
-            await stop(process, grace_s=service.grace_s)
+            if await stop(process, grace_s=service.grace_s):
+                log.warning("a process did not stop in time, and was killed", node=service.name)
             await _close(process)
         pause = pause_s if was_ready else min(2 * pause, PAUSE_MAX_S)
         again = restart and not (service.finished is not None and service.finished.exists())
@@ -153,17 +154,20 @@ class _Output:
         self._process.kill()
 
 
-async def stop(process: trio.Process, *, grace_s: float = GRACE_S) -> None:
-    """Sends TERM, and KILL after ``grace_s``. Waits for the end of the process even if cancelled."""
+async def stop(process: trio.Process, *, grace_s: float = GRACE_S) -> bool:
+    """Sends TERM, and KILL after ``grace_s``. Waits for the end of the process even if cancelled. Returns
+    whether KILL was needed."""
+    if process.poll() is not None:
+        return False
     with trio.CancelScope(shield=True):
-        if process.poll() is not None:
-            return
         process.terminate()
         with trio.move_on_after(grace_s):
             await process.wait()
-        if process.poll() is None:
+        is_deaf = process.poll() is None
+        if is_deaf:
             process.kill()
         await process.wait()
+    return is_deaf
 
 
 async def _close(process: trio.Process) -> None:

@@ -63,7 +63,7 @@ class Transaction(Taking):
             if running.is_spread:
                 raise running.refusal(
                     "its keys are spread over partitions in several groups: open it by client.together(key), "
-                    "or with pinned=True"
+                    "or with pinned=True; on the command line, use --together KEY"
                 )
 
     async def _read_outside(self, running: RunningStep) -> None:

@@ -45,7 +45,7 @@ class Jobs:
             node, known, here, up, snapshots.sends_to, settings, disk
         )
         self.balancer: Final = Balancer(
-            node, known, groups, up, out.peer, out.note, settings, send, self.members.unfinished
+            node, known, groups, up, out.peer, out.tell, settings, send, self.members.unfinished
         )
         self.replica_comparisons: Final = ReplicaComparisons(
             node, known, groups, boot_id, up, levels, out.alarm, settings, disk, send

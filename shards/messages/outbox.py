@@ -148,8 +148,12 @@ class Outbox:
         self.effects.close.append(connection)
 
     def note(self, text: str) -> None:
-        """Writes a line to the node's log."""
+        """Writes a warning to the node's log."""
         self.effects.notes.append(text)
+
+    def tell(self, text: str) -> None:
+        """Writes a routine event to the node's log."""
+        self.effects.news = (*self.effects.news, text)
 
     def alarm(self, text: str) -> None:
         """Writes a line to the node's log that an operator should see."""

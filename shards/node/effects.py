@@ -72,6 +72,8 @@ class EffectRunner:
             self._clients.finish(connection)
         for node, reason in effects.bad_peers:
             self._peers.drop(self._names.get(node, ""), reason)
+        for event in effects.news:
+            log.info(event)
         for note in effects.notes:
             log.warning(note)
         if effects.traced and self._traced is not None:

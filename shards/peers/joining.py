@@ -76,7 +76,7 @@ async def ask_to_join(
                 raise NodeRemoved(reply.text)
             if reply.code != RefusalCode.DISCONNECT:
                 raise StartError(f"this node cannot join: {reply.text}")
-            if text not in logged:
+            if insist and text not in logged:
                 logged.add(text)
                 log.warning("cannot join yet", reason=text)
         if not insist:

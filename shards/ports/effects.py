@@ -38,8 +38,8 @@ class Effects:
     """What the driver must carry out after a round, in this order."""
 
     __slots__ = (
-        "alarms", "bad_peers", "clients", "close", "goes_on", "notes", "peers", "slow", "sync_round",
-        "traced", "wake_in_ms",
+        "alarms", "bad_peers", "clients", "close", "goes_on", "news", "notes", "peers", "slow",
+        "sync_round", "traced", "wake_in_ms",
     )
 
     def __init__(
@@ -57,7 +57,9 @@ class Effects:
         self.bad_peers: list[tuple[NodeId, str]] = [] if bad_peers is None else bad_peers
         """Peers that violated the protocol, and how. Their connections must be closed."""
         self.notes: list[str] = []
-        """Rare messages for the log, a line each."""
+        """Rare warnings for the log, a line each."""
+        self.news: Sequence[str] = ()
+        """The same for routine events."""
         self.alarms: list[str] = []
         """The same for errors that an operator must look at."""
         self.slow: Sequence[dict[str, Any]] = ()

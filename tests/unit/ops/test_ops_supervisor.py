@@ -109,7 +109,8 @@ async def test_a_process_that_ignores_term_is_killed_after_the_grace_period() ->
     await process.stdout.receive_some()
     with trio.fail_after(GUARD_S), trio.CancelScope() as scope:
         scope.cancel()
-        await stop(process, grace_s=0.05)
+        was_killed = await stop(process, grace_s=0.05)
+    assert was_killed
     assert process.returncode == -signal.SIGKILL
     await process.stdout.aclose()
 

@@ -36,6 +36,13 @@ def test_a_step_without_brackets_is_split_as_in_a_shell(text: str) -> None:
         assert split_step(text) == words
 
 
+def test_a_backslash_that_is_dropped_before_a_letter_gives_a_warning(capsys):
+    assert split_step(r"""'C:\a' "C:\b" a\ b ["\n"]""") == [r"C:\a", r"C:\b", "a b", r'["\n"]']
+    assert not capsys.readouterr().err
+    assert split_step(r"C:\temp\new") == ["C:tempnew"]
+    assert r"C:\temp\new is read as C:tempnew" in capsys.readouterr().err
+
+
 @given(st.lists(TEXTS))
 def test_words_that_are_quoted_for_a_shell_stay_as_they_are(words: list[str]) -> None:
     assert split_step(shlex.join(words)) == words
