@@ -26,5 +26,6 @@ FETCH           previous slot
 FETCHED         previous slot                          own       ``entries``, or none if they were cut away
 ==============  ===============  ====================  ========  ===========================================
 
-*First* is the slot of the empty entry with which the view begins.
+*First* is the slot of the empty entry with which the view begins. A SUBMIT with ``reject`` asks for
+an ORDERED whose entries have no data. Leaders of the first release with NOPaxos need the data.
 """

@@ -27,8 +27,11 @@ from quorate.raftgroup.types import (
     Term,
 )
 
-STALLED_TIMEOUTS: Final = 2
-"""A sequencer that answers, but orders nothing for so many election timeouts, is replaced."""
+LOSING_TIMEOUTS: Final = 2
+"""A sequencer that loses all submissions for so many election timeouts is replaced: its disk may be full."""
+STALLED_TIMEOUTS: Final = 20
+"""The same if it answers only heartbeats. Submissions may wait behind other groups' entries, and a new view
+would send them all again."""
 _HANDLERS: Final[dict[int, Callable[[State, Message], None]]] = {
     MessageKind.SUBMIT: sequencing.on_submit,
     MessageKind.ORDERED: sequencing.on_ordered,
@@ -256,6 +259,7 @@ def _step_leader(s: State, lead: Leading, m: Message) -> None:
         if m.reject:
             views.change_view(s)
             return
+        p.active = True
         sequencing.on_ordered(s, m)
     elif m.kind == MessageKind.LOGGED:
         syncing.on_logged(s, lead, p, m)
@@ -268,7 +272,8 @@ def _tick_leader(s: State, lead: Leading, beats: bool) -> None:
     """Checks that a quorum and the sequencer are alive, sends heartbeats, and ends what takes too long."""
     config = s.config
     lead.stalled_ticks = lead.stalled_ticks + 1 if lead.pending else 0
-    has_failed = lead.stalled_ticks > STALLED_TIMEOUTS * config.election_ticks
+    timeouts = LOSING_TIMEOUTS if lead.has_lost else STALLED_TIMEOUTS
+    has_failed = lead.stalled_ticks > timeouts * config.election_ticks
     if s.elapsed >= config.election_ticks:
         s.elapsed = 0
         if joint_vote(s.membership, {p.id: p.active for p in lead.members.values()}) != Vote.WON:

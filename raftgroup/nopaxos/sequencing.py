@@ -53,7 +53,7 @@ def submit(s: State, lead: Leading, bytes_max: int) -> None:
     lead.submitted_bytes += size
     m = Message(
         MessageKind.SUBMIT, s.id, lead.sequencer, s.term, index=previous, commit=lead.first, entries=entries,
-        context=lead.attempt,
+        context=lead.attempt, reject=True,
     )
     if lead.sequencer == s.id:
         on_submit(s, m)
@@ -65,11 +65,14 @@ def submit(s: State, lead: Leading, bytes_max: int) -> None:
 
 
 def on_submit(s: State, m: Message) -> None:
-    """Gives each entry the next slot, whatever its ticket, and sends it to all members. The counter is only
-    in memory; a sequencer that has lost it refuses, and the leader changes the view."""
+    """Gives each entry the next slot, whatever its ticket, and sends it to all members; to the leader without
+    its data. The counter is only in memory; a sequencer that has lost it refuses, and the leader changes the
+    view."""
     if s.term == s.opened_in:
         send(s, Message(MessageKind.ORDERED, s.id, m.sender, s.term, reject=True))
         return
+    if m.sender == s.leader != s.id:
+        s.elapsed = 0  # On a busy connection, heartbeats wait behind submissions.
     if m.sender != s.id:
         s.term_unsynced = False  # The leader has this replica's report, which left after a sync.
     previous = Index(s.counter or m.commit)
@@ -78,10 +81,11 @@ def on_submit(s: State, m: Message) -> None:
         Entry(s.term, Index(previous + 1 + at), entry.kind, entry.data) for at, entry in enumerate(m.entries)
     ]
     receivers = sorted(members_of(s.membership) | {m.sender, s.id}) if entries else [m.sender]
+    bare = [Entry(s.term, entry.index, entry.kind, b"") for entry in entries] if m.reject else entries
     for receiver in receivers:
         ordered = Message(
-            MessageKind.ORDERED, s.id, receiver, s.term, index=previous, entries=entries,
-            hint=Index(m.index + 1), context=m.context,
+            MessageKind.ORDERED, s.id, receiver, s.term, index=previous,
+            entries=bare if receiver == m.sender else entries, hint=Index(m.index + 1), context=m.context,
         )
         if receiver == s.id:
             on_ordered(s, ordered)
@@ -144,9 +148,9 @@ def decide(s: State, lead: Leading) -> None:
         if ticket != entry.index - s.skipped:
             _log_no_op(s, lead)
             continue
+        entry = Entry(s.term, entry.index, entry.kind, lead.pending.pop(ticket).data)
         log.append(entry)
-        del lead.pending[ticket]
-        lead.stalled_ticks = 0
+        lead.stalled_ticks, lead.has_lost = 0, False
         if ticket < lead.next_submit:
             lead.submitted_bytes -= len(entry.data) + ENTRY_BYTES
         else:
@@ -159,6 +163,8 @@ def decide(s: State, lead: Leading) -> None:
                 send(s, Message(MessageKind.GAP_REQUEST, s.id, p.id, s.term, index=log.last))
     if log.last >= lead.echo_slot and expected < lead.echo_ticket:
         lead.attempt += 1
+        if not lead.has_lost:
+            lead.stalled_ticks, lead.has_lost = 0, True
         lead.next_submit, lead.submitted_bytes, lead.echo_ticket = expected, 0, 0
 
 

@@ -26,6 +26,8 @@ from quorate.raftgroup.types import (
 )
 
 UNKNOWN: Final = -1
+BYTES_A_TICK: Final = 16 << 10
+"""What a busy link still carries for a group."""
 
 
 class Report(NamedTuple):
@@ -74,9 +76,9 @@ class Leading:
     """What the leader of a view knows."""
 
     __slots__ = (
-        "asked", "attempt", "echo_slot", "echo_ticket", "firm", "first", "gap_ticks", "is_sealed", "members",
-        "next_submit", "next_ticket", "own", "peers", "pending", "sequencer", "stalled_ticks", "stamped",
-        "submitted_bytes",
+        "asked", "attempt", "echo_slot", "echo_ticket", "firm", "first", "gap_ticks", "has_lost", "is_sealed",
+        "members", "next_submit", "next_ticket", "own", "peers", "pending", "sequencer", "stalled_ticks",
+        "stamped", "submitted_bytes",
     )
 
     def __init__(self, own: ReplicaId, members: list[ReplicaId], sequencer: ReplicaId, first: Index) -> None:
@@ -102,7 +104,9 @@ class Leading:
         self.echo_slot = self.echo_ticket = 0
         """Tickets below ``echo_ticket`` that this attempt has not brought to ``echo_slot`` were lost."""
         self.stalled_ticks = 0
-        """Since a pending proposal last entered the log."""
+        """Since a pending proposal last entered the log, or since the first loss after that."""
+        self.has_lost = False
+        """Whether there was such a loss."""
 
         # Gaps.
         self.stamped: int = first
@@ -116,9 +120,9 @@ class State(Common):
     """Everything that a replica knows. ``term`` is its view, and ``vote`` that view's leader."""
 
     __slots__ = (
-        "acknowledge", "agreed", "counter", "failures", "held", "held_bytes", "hurry", "is_fetching",
-        "leader_last", "leading", "matched", "newest", "opened_in", "reports", "rewrite", "shunned",
-        "skipped", "source", "ticks", "trusted", "writes",
+        "acknowledge", "agreed", "counter", "failures", "fetched", "fetched_until", "held", "held_bytes",
+        "hurry", "is_fetching", "leader_last", "leading", "matched", "newest", "opened_in", "reports",
+        "rewrite", "shunned", "skipped", "source", "ticks", "trusted", "writes",
     )
 
     def __init__(
@@ -167,6 +171,9 @@ class State(Common):
         self.source = NOBODY
         """The replica whose log a candidate merges into its own."""
         self.is_fetching = False
+        self.fetched = self.fetched_until = 0
+        """The slot behind which a candidate was last sent entries, and the tick until which they may arrive.
+        """
         self.shunned = NOBODY
         """The sequencer that has failed, which is asked for its report last."""
 
@@ -191,7 +198,7 @@ def enter_view(s: State, view: Term) -> None:
     s.term, s.vote, s.term_unsynced = view, NOBODY, True
     s.matched, s.skipped, s.leader_last, s.acknowledge, s.counter = s.commit, UNKNOWN, Index(0), False, 0
     s.held.clear()
-    s.held_bytes = 0
+    s.held_bytes = s.fetched_until = 0
 
 
 def follow(s: State, m: Message) -> None:
@@ -245,6 +252,11 @@ def slice_after(s: State, previous: int) -> Sequence[Entry]:
     if previous >= log.last or previous + 1 < log.first():
         return ()
     return log.slice(Index(previous + 1), Index(log.last + 1), s.config.append_bytes_max)
+
+
+def ticks_to_send(entries: Sequence[Entry]) -> int:
+    """After so many ticks, a message with these entries counts as lost. Copies would fill a slow link."""
+    return 1 + sum([len(entry.data) for entry in entries]) // BYTES_A_TICK
 
 
 def last_of_kind(s: State, kinds: tuple[int, ...], after: Index, until: Index) -> Index:

@@ -7,17 +7,22 @@ One kind of message, COPY, brings a follower a new view's log, a no-op, or the s
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
 
 from quorate.raftgroup.nopaxos.sequencing import decide, log_held
-from quorate.raftgroup.nopaxos.state import UNKNOWN, Leading, Member, State, adopt, follow, slice_after
+from quorate.raftgroup.nopaxos.state import (
+    UNKNOWN,
+    Leading,
+    Member,
+    State,
+    adopt,
+    follow,
+    slice_after,
+    ticks_to_send,
+)
 from quorate.raftgroup.ordering import send
 from quorate.raftgroup.quorum import joint_index
 from quorate.raftgroup.read_rounds import ROUNDS_MAX
 from quorate.raftgroup.types import NOBODY, Index, InvariantViolation, Message, MessageKind
-
-COPY_BYTES_A_TICK: Final = 64 << 10
-"""A copy counts as lost if it is not acknowledged at this rate."""
 
 # --- Followers ----------------------------------------------------------------------------------------
 
@@ -116,7 +121,7 @@ def copy(s: State, lead: Leading, p: Member) -> None:
         p.needs_snapshot = True
         return
     p.wants_copy, p.copied = False, entries[-1].index
-    p.copy_ticks = 1 + sum([len(entry.data) for entry in entries]) // COPY_BYTES_A_TICK
+    p.copy_ticks = ticks_to_send(entries)
     send(s, Message(
         MessageKind.COPY, s.id, p.id, s.term, index=p.match, commit=s.commit, entries=entries,
         hint=s.log.last, context=s.skipped + 1 if p.copied >= lead.firm else 0,

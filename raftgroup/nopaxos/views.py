@@ -22,6 +22,7 @@ from quorate.raftgroup.nopaxos.state import (
     last_of_kind,
     own_report,
     slice_after,
+    ticks_to_send,
 )
 from quorate.raftgroup.nopaxos.syncing import send_heartbeats, trust
 from quorate.raftgroup.ordering import FAILURES_MAX, QUICK_TICKS, random_timeout, send
@@ -177,9 +178,11 @@ def _lacks_membership(s: State) -> bool:
 
 
 def on_fetch(s: State, m: Message) -> None:
-    """Sends the candidate a part of the log that was reported to it."""
-    if s.vote == m.sender and s.leader == NOBODY:
+    """Sends the candidate a part of the log that was reported to it, unless that is on its way."""
+    is_on_its_way = m.index == s.fetched and s.ticks < s.fetched_until
+    if s.vote == m.sender and s.leader == NOBODY and not is_on_its_way:
         entries = slice_after(s, m.index)
+        s.fetched, s.fetched_until = m.index, s.ticks + ticks_to_send(entries)
         send(s, Message(
             MessageKind.FETCHED, s.id, m.sender, s.term, index=m.index, commit=s.commit, entries=entries
         ))
