@@ -76,6 +76,21 @@ def is_member(directory: Path) -> bool:
     return (directory / "admission").exists() and not (directory / "removed").exists()
 
 
+def _delete(directory: Path) -> None:
+    """Deletes a further node's data. A link or a mount point stays, for the next node with that number.
+    Raises OSError."""
+    if not directory.is_dir():
+        return
+    # Until the end, the mark keeps the rest from being used.
+    for path in sorted(directory.iterdir(), key=lambda path: path.name == "removed"):
+        if path.is_symlink() or not path.is_dir():
+            path.unlink()
+        elif path.name != "lost+found":
+            shutil.rmtree(path)
+    if not directory.is_symlink() and not directory.is_mount() and not any(directory.iterdir()):
+        directory.rmdir()
+
+
 def settings_of(first: Settings, number: int, count: int) -> Settings:
     """The settings of a computer's node, counted from 1."""
     if number == 1:
@@ -227,7 +242,11 @@ class _Computer:
                 if (self._first.data / "removed").exists():
                     return
                 if (directory / "removed").exists() or number > self._count:
-                    await trio.to_thread.run_sync(partial(shutil.rmtree, directory, ignore_errors=True))
+                    try:
+                        await trio.to_thread.run_sync(_delete, directory)
+                    except OSError as error:
+                        log.error(f"cannot empty {directory}: {plain_reason(error)}; empty it, and restart")
+                        return
                 if number > self._count:
                     return
             await self._supervise(number)

@@ -3,9 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
-from typing import Any
+from functools import partial
+from typing import Any, Final
 
+from quorate.primitives.handles.handle import together
 from quorate.router.client.client import Client
+
+GROUPS_AT_ONCE: Final = 32
+"""Each page costs round trips between nodes, which may be far apart."""
 
 
 async def registrations(
@@ -14,13 +19,15 @@ async def registrations(
     """The registrations of sessions in one group or in all, read page by page. ``ask`` is the client's
     ``admin``, or does the same."""
     shard_map = await client.shard_map()
-    for one in sorted(shard_map.groups) if group is None else [group]:
-        behind: int | None = 0
-        while behind is not None:
-            page = await ask("sessions", one, behind)
+    left = [(one, 0) for one in (sorted(shard_map.groups) if group is None else [group])]
+    while left:
+        asked, left = left[:GROUPS_AT_ONCE], left[GROUPS_AT_ONCE:]
+        pages = await together([partial(ask, "sessions", one, behind) for one, behind in asked])
+        for (one, _), page in zip(asked, pages, strict=True):
             for session in page["sessions"]:
                 yield session
-            behind = page["behind"]
+            if page["behind"] is not None:
+                left.append((one, page["behind"]))
 
 
 def merged(registered: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
@@ -31,7 +38,7 @@ def merged(registered: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     return [
         {
             "id": id,
-            "groups": [one["group"] for one in every],
+            "groups": sorted(one["group"] for one in every),
             "holdings": sum(one["holdings"] for one in every),
             "waiting": _waiting(every),
             "timeout_ms": max(one["timeout_ms"] for one in every),

@@ -167,11 +167,17 @@ def test_recover_takes_the_groups_of_all_processes_of_a_surviving_computer(tmp_p
         for number in (1, 2, 3):
             computers.kill(number)
         assert "further process" in command("recover", str(tmp_path / "n1" / "+2"), "--yes").stderr
+        for manifest in (tmp_path / "n3" / "+2" / "rocks").glob("MANIFEST*"):
+            manifest.write_text("broken")
+        assert "+2 is damaged; its file" in command("recover", str(tmp_path / "n3"), "--yes").stderr
+        (tmp_path / "n1" / "+2").rename(tmp_path / "disk")
+        (tmp_path / "n1" / "+2").symlink_to(tmp_path / "disk")
         done = command("recover", str(tmp_path / "n1"), "--yes")
         assert (done.returncode, "is lost" in done.stderr) == (0, False), done.stderr
         computers.start(1, 2).wait_until_ready()
         computers.wait_for(even([1], 2))
         assert computers.add_to_all() == 2
+        assert (tmp_path / "disk" / "admission").exists()
 
 
 @pytest.mark.parametrize(("flags", "reason"), [

@@ -85,9 +85,7 @@ class Condition:
         silent = [node for node in nodes if node["connected"] and node["node"] not in observed.answers]
         if silent:
             statuses = await self._ask_directly(silent)
-            answers = {
-                node: {"status": one, "waiting": (), "journal": _NO_JOURNAL} for node, one in statuses.items()
-            }
+            answers = {node: _as_answer(one) for node, one in statuses.items()}
             observed = observed._replace(answers={**answers, **observed.answers})
         if status["node"] not in observed.answers:
             return None
@@ -115,6 +113,15 @@ class Condition:
                 for call in list(sections["slow"].values())[-SLOW_MAX:]
             ],
         }
+
+
+def _as_answer(status: Mapping[str, Any]) -> dict[str, Any]:
+    """What a status tells of a node that did not answer through another. A snapshot may fill their link."""
+    receiving = [
+        one["group"] for one in status["groups"] if any("from" in sent for sent in one.get("snapshots", ()))
+    ]
+    problems = [["replicas", f"catching up in group {group}"] for group in receiving]
+    return {"status": status, "waiting": (), "journal": _NO_JOURNAL, "problems": problems}
 
 
 def _by_key(one: Mapping[str, Any], clients: Mapping[str, Any]) -> Iterator[dict[str, Any]]:

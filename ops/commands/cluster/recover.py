@@ -7,7 +7,7 @@ import shutil
 import sys
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
@@ -93,7 +93,10 @@ def _recover_directory(directory: Path, also: Sequence[Path], *, yes: bool) -> i
         with ExitStack() as opened:
             own, store = opened.enter_context(_opened(directory))
             if computer_of(own.name) != own.name:
-                raise Failure(f"{own.name} is a further process: name the --data of {computer_of(own.name)}")
+                raise Failure(
+                    f"{own.name} is a further process: name the --data of {computer_of(own.name)}. If that "
+                    f"is damaged, recover another computer with --also {directory}, or restore a backup"
+                )
             further = _further(directory)
             paths = {path.resolve(): path for path in (*further, *also, *_further(*also))}
             others = {str(other): opened.enter_context(_opened(other)) for other in paths.values()}
@@ -142,15 +145,16 @@ def _check_room(directory: StoreDirectory, others: Iterable[StoreDirectory]) -> 
 
 @contextmanager
 def _opened(path: Path) -> Iterator[tuple[StoreDirectory, RocksStore]]:
-    directory = StoreDirectory.open(path, node_of(path), recovers=True)
-    try:
-        store = RocksStore.open(directory)
+    with ExitStack() as opened:
         try:
-            yield directory, store
-        finally:
-            store.close()
-    finally:
-        directory.close()
+            directory = opened.enter_context(closing(StoreDirectory.open(path, node_of(path), recovers=True)))
+            store = opened.enter_context(closing(RocksStore.open(directory)))
+        except StoreDamaged:
+            raise Failure(
+                f"the store in {path} is damaged; its file `damaged` has the reason. Move it away, and "
+                "recover from the other survivors: see docs/operations.md#when-a-quorum-is-lost"
+            ) from None
+        yield directory, store
 
 
 def _recover(

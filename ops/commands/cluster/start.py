@@ -128,6 +128,7 @@ async def serve(
         Number of data groups. Default: 16. The same for every founding node.
     replicas
         Copies of each group. Default: 3, or fewer if there are fewer nodes. The same for every founding node.
+        If one or two founders each have every group, groups grow to 3 copies as nodes join.
     leaders
         spread (default): each node leads a share of the groups. together: one node leads all groups, which
         takes less processor time in total. The same for every founding node.

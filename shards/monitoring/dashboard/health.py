@@ -32,14 +32,22 @@ _SLOW_PARTS: Final = {
         "Groups led by {} are waiting for their followers",
         "If other leaders are not waiting, this node's network is slow.",
     ),
-    "queue_ms": _BUSY, "wait_ms": _BUSY,
+    "wait_ms": (
+        "Reads on {} are waiting for other nodes",
+        "Its network is slow, or `quorate busiest` shows too much load.",
+    ),
+    "queue_ms": _BUSY,
 }
 """What operators read about slow calls, by their :func:`longest_part`: what is slow, and how to find out
 why."""
 _SLOW_COMMITS: Final = (
     "The commits of {} to the database are slow", "`quorate check perf --database URL` measures the database."
 )
-_SLOW_PARTS_ON_DATABASE: Final = {**_SLOW_PARTS, "sync_ms": _SLOW_COMMITS, "replication_ms": _SLOW_COMMITS}
+_SLOW_PARTS_ON_DATABASE: Final = {
+    **_SLOW_PARTS, "sync_ms": _SLOW_COMMITS, "replication_ms": _SLOW_COMMITS, "wait_ms": _BUSY,
+}
+_ROUND_TRIPS: Final = ("replication_ms", "wait_ms")
+"""The parts that grow with the distance between nodes."""
 
 
 class Reason(NamedTuple):
@@ -86,7 +94,8 @@ def reasons(
         if database is None:
             found += _about_lost(cluster, leaderless)
     found += _about_settings(settings, "nodes" if database is None else "processes")
-    found += _about_slow(slow, _SLOW_PARTS if database is None else _SLOW_PARTS_ON_DATABASE)
+    election_s = 0 if cluster is None else cluster.get("election_s", 0)
+    found += _about_slow(slow, _SLOW_PARTS if database is None else _SLOW_PARTS_ON_DATABASE, election_s)
     order = ("bad", "warning", "info")
     return sorted(dict.fromkeys(found), key=lambda reason: order.index(reason.weight))
 
@@ -317,13 +326,17 @@ def _about_settings(settings: Mapping[str, Any], members: str) -> list[Reason]:
     return found
 
 
-def _about_slow(slow: Iterable[Mapping[str, Any]], parts: Mapping[str, tuple[str, str]]) -> list[Reason]:
-    """Nodes that answer, but slowly. An operation that takes long by itself says nothing about its node."""
+def _about_slow(
+    slow: Iterable[Mapping[str, Any]], parts: Mapping[str, tuple[str, str]], election_s: float
+) -> list[Reason]:
+    """Nodes that answer, but slowly. An operation that takes long by itself says nothing about its node. Nor
+    do round trips below half the election timeout: the operator has chosen it for that distance."""
     found: dict[str, Counter[tuple[str, str]]] = {}
     seconds: dict[str, set[int]] = {}
     for call in slow:
-        cause = parts.get(longest_part(call))
-        if cause is not None and call["total_ms"] >= SLOW_MS_MIN:
+        part = longest_part(call)
+        cause, usual_ms = parts.get(part), 500 * election_s if part in _ROUND_TRIPS else 0
+        if cause is not None and call["total_ms"] >= max(SLOW_MS_MIN, usual_ms):
             found.setdefault(call["node"], Counter())[cause] += call["calls"]
             seconds.setdefault(call["node"], set()).add(int(call["at"]))
     reasons = []

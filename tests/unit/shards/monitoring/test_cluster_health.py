@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from quorate.ops.cli.exits import UNAVAILABLE, Failure
-from quorate.ops.commands.cluster.condition import title
+from quorate.ops.commands.cluster.condition import Condition, title
 from quorate.ops.commands.cluster.status import check_leaders, check_replicas
+from quorate.primitives.errors import Unavailable
 from quorate.shards.monitoring.dashboard.health import Reason, reasons
 from quorate.shards.monitoring.dashboard.overview import Overview
 
@@ -225,6 +226,18 @@ def test_neither_a_pause_nor_long_operations_nor_a_low_limit_make_a_node_slow() 
     assert not reasons("n1", [NODE], [], [], None, 0, slow=slow)
 
 
+@pytest.mark.parametrize(("election_s", "count"), [(0.5, 2), (6, 0)])
+def test_round_trips_that_fit_the_election_timeout_are_not_slow(election_s, count) -> None:
+    cluster = {
+        "paused": False, "moves": [], "balancing": False, "slots_left": 0, "changing_groups": 0,
+        "replicas": 1, "nodes": [NODE], "election_s": election_s,
+    }
+    slow = [slow_call(second, "n1", wait_ms=1200, read_ms=1) for second in range(3)]
+    slow += [slow_call(second, "n2", sync_ms=1, replication_ms=1200) for second in range(3)]
+    found = shown(reasons("n1", [NODE], [], [], cluster, 0, slow=slow))
+    assert ["are waiting for" in text for _, text in found] == [True] * count
+
+
 def test_a_node_that_was_slow_is_healthy_again_after_a_minute() -> None:
     one = answer((0, "leader", 1))
     for second in range(4):
@@ -244,3 +257,24 @@ def test_a_replica_that_lacks_few_entries_is_behind_if_another_one_has_cut_them(
     for applied, incomplete in ((40, [1]), (389, [])):
         behind["status"]["groups"][0].update(commit=applied, applied=applied)
         assert overview({1: ahead, 2: behind}, {1: (1, 2)}).incomplete == incomplete
+
+
+async def test_a_node_whose_link_is_full_of_a_snapshot_is_still_named_as_catching_up() -> None:
+    """It does not answer through the sender, so the command asks it directly."""
+    class Sender:
+        async def admin(self, operation, *arguments):
+            if (operation, *arguments[:1]) != ("observe", 1):
+                raise Unavailable("no answer")
+            found = answer((9, "leader", 1))
+            return {**found, "journal": {**found["journal"], "boot": "b", "last": 0}}
+
+        async def shard_map(self):
+            raise Unavailable("no answer")
+
+    async def ask_directly(nodes):
+        status = answer((9, "follower", 1))["status"]
+        status["groups"][0]["snapshots"] = [{"from": 1, "index": 7, "parts": 2}]
+        return {2: status}
+
+    found = await Condition(Sender(), ask_directly).ask({"node": 1, "nodes": NODES[:2]}, 1)
+    assert [reason["text"] for reason in found["health"]] == ["n2: catching up in group 9."]
