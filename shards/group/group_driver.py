@@ -266,6 +266,9 @@ class GroupDriver:
             if self._levels.cluster < LEVEL:
                 self._hear_levels(ready.entries)
             self._note_timed(ready.entries)
+            if self.leadership.term:
+                for entry in ready.entries:
+                    self.applying.waiters.written(entry.index, out.counts.round_us)
             batch.append(self.group, ready.entries, last)
             last = self._written = ready.entries[-1].index
         if ready.hard_state is not None:

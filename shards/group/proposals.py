@@ -57,6 +57,12 @@ class Waiters:
         """Remembers the requests of the entry proposed at ``index``."""
         self._entries[index] = entry
 
+    def written(self, index: Index, now_us: int) -> None:
+        """Notes when an entry entered this node's log."""
+        entry = self._entries.get(Index(index - self.no_ops))
+        if entry is not None:
+            entry.written_us = now_us
+
     def synced(self, last: Index, now_us: int) -> None:
         """Notes when this node had the entries up to ``last`` on disk."""
         index = last = Index(last - self.no_ops)

@@ -56,7 +56,9 @@ SendToPeer = Callable[[NodeId, int, bytes], object]
 class ProposedEntry:
     """An entry that this replica proposed: its records, and the requests to answer."""
 
-    __slots__ = ("arrived_us", "committed_us", "origins", "proposed_us", "records", "synced_us", "term")
+    __slots__ = (
+        "arrived_us", "committed_us", "origins", "proposed_us", "records", "synced_us", "term", "written_us",
+    )
 
     def __init__(
         self, term: Term, records: Sequence[Record], origins: Sequence[Origin], arrived_us: int = 0,
@@ -65,6 +67,8 @@ class ProposedEntry:
         self.arrived_us: Final = arrived_us
         """When the first of its records arrived."""
         self.proposed_us: Final = proposed_us
+        self.written_us = proposed_us
+        """When it entered this node's log. With a sequencer that is a round trip later."""
         self.synced_us = 0
         """When this node had it on disk; 0: not yet."""
         self.committed_us = 0

@@ -5,7 +5,8 @@ from __future__ import annotations
 from quorate.primitives.types.map.machine import MapMachine, Op, QueryOp
 from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, Revision, SlotId
 from quorate.primitives.wire.records import Command, CommandBatch, Fire, Query, Record
-from quorate.raftgroup.types import Term
+from quorate.raftgroup.types import Index, Term
+from quorate.shards.group.proposals import Waiters
 from quorate.shards.ports.requests import NO_REPLY, Origin, ProposedEntry
 from quorate.shards.telemetry.slow_calls import NOTED_MAX, WINDOW_US, SlowCalls
 
@@ -71,3 +72,14 @@ def test_lines_are_limited_and_the_others_counted() -> None:
     assert list(slow.take(600_000 + WINDOW_US)) == [{"left_out": 2}]
     slow.add_query(GROUP, GET, 1, 0, 0, 600_000 + WINDOW_US)
     assert len(slow.take(600_000 + WINDOW_US)) == 1
+
+
+def test_the_way_through_a_sequencer_does_not_count_against_the_disk() -> None:
+    made = ProposedEntry(Term(1), [PUT], [CLIENT], 1000, 1000)
+    waiters, slow = Waiters(), SlowCalls(100)
+    waiters.add(Index(7), made)
+    waiters.written(Index(7), 301_000)
+    waiters.synced(Index(7), 303_000)
+    slow.add_entry(GROUP, made, 304_000)
+    [line] = slow.take(304_000)
+    assert (line["sync_ms"], line["replication_ms"]) == (2, 301)
