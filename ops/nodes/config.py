@@ -31,6 +31,7 @@ from quorate.shards.peers.membership import LABELS_MAX
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.process.config import DatabaseConfig, EtcdSettings, TlsVersion
 from quorate.shards.process.logs import log
+from quorate.shards.system.timing import Timing
 
 Leaders = Literal["spread", "together"]
 """Whether each node leads a share of the groups, or one node leads them all."""
@@ -111,6 +112,7 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     audit: str | None = None
     cache_mib: int | None = None
     slow_ms: int | None = None
+    election_min: str | float | None = None
     tracing: bool | None = None
     log_level: Level | None = None
     database: str | None = None
@@ -173,6 +175,7 @@ class Settings:
     database: DatabaseConfig | None = None
     """The database that keeps the data; then ``data`` means nothing. None: the nodes' disks keep it."""
     ordering: OrderingName | None = None
+    election_ms_min: int = 0
     leaves: bool = False
     """Whether the node asks the cluster to remove it, since its computer is to run fewer processes."""
 
@@ -260,8 +263,19 @@ def settings(options: Options) -> Settings:
         None if options.audit is None else Path(options.audit).expanduser(), bool(options.tracing),
         bool(options.allow_token_only),
         _within(options.cache_mib, CACHE_MIB_DEFAULT, CACHE_MIB_MAX, "cache-mib"), etcd_settings(options),
-        grpc, database, options.ordering,
+        grpc, database, options.ordering, _election_ms_min(options.election_min),
     )
+
+
+def _election_ms_min(given: str | float | None) -> int:
+    """Raises Failure."""
+    seconds = _seconds(given, "election-min")
+    if seconds is None:
+        return 0
+    timing = Timing(round(seconds * 1000))
+    if objection := timing.objection():
+        raise Failure(f"--election-min {given}: {objection}")
+    return timing.election_ms
 
 
 def _database(options: Options) -> DatabaseConfig | None:
@@ -271,8 +285,8 @@ def _database(options: Options) -> DatabaseConfig | None:
             if getattr(options, flag) is not None:
                 raise Failure(f"--{flag.replace('_', '-')} needs --database")
         return None
-    for flag in ("cluster", "join", "peer", "spare", "replicas", "leaders", "ordering"):
-        if getattr(options, flag) not in (None, False):
+    for flag in ("cluster", "join", "peer", "spare", "replicas", "leaders", "ordering", "election-min"):
+        if getattr(options, flag.replace("-", "_")) not in (None, False):
             raise Failure(
                 f"--{flag} is for Raft nodes; with --database, the database keeps the only copy, and each "
                 "process that is started with it becomes a standby: leave one of them out"

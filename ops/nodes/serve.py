@@ -52,7 +52,7 @@ def node_config(settings: Settings) -> NodeConfig:
         accepts_tokens=settings.accepts_tokens, store_cache_bytes=sixth, etcd_settings=for_etcd,
         engine=EngineSettings(
             slow_ms=settings.slow_ms, cache_bytes=cache_bytes - 2 * sixth, log_cache_bytes=sixth,
-            leaves=settings.leaves, lost_ppm=_lost_ppm(),
+            leaves=settings.leaves, lost_ppm=_lost_ppm(), election_ms_min=settings.election_ms_min,
         ),
     )
 

@@ -178,6 +178,7 @@ class Engine:
     def start(self) -> None:
         """Loads every replica from the store. Raises ``StoreDamaged``."""
         self.snapshots.clean(self._replicas.start())
+        self._retime()
         if self.cluster is not None:
             self._state_changed(self._clock.monotonic_ms())
 
@@ -483,15 +484,19 @@ class Engine:
             if self._on_state is not None:
                 self._on_state(self.cluster)
             self.journal.state_changed(now_ms, self.cluster)
-        if timing_of(self.cluster) != self.timing:
-            self._retime(timing_of(self.cluster))
+        self._retime()
         self._serving.access.refresh()
         self._replicas.state_changed(now_ms)
         self._elections.nodes_changed()
         self._jobs.members.state_changed(self.placement.changed)
         self.moves.state_changed()
 
-    def _retime(self, timing: Timing) -> None:
+    def _retime(self) -> None:
+        """Follows the cluster's timing."""
+        election_ms, heartbeat_ms = timing_of(self.cluster)
+        timing = Timing(max(election_ms, self.settings.election_ms_min), heartbeat_ms)
+        if timing == self.timing:
+            return
         self.timing, tick_ms = timing, self.settings.tick_ms
         config = replace(
             self.settings.raft, election_ticks=timing.election_ms // tick_ms,

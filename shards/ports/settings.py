@@ -34,6 +34,8 @@ class EngineSettings:
     tick_ms: int = 50
     """The unit of the groups' timeouts."""
     raft: Config = field(default_factory=_raft)
+    election_ms_min: int = 0
+    """This node's election timeout, if the cluster's is shorter."""
     slow_ms: int = 500
     """Calls that take this long are logged; 0: none are."""
     apply_bytes: int = 64 << 10

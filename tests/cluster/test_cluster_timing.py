@@ -1,11 +1,16 @@
 """Clients follow the cluster's election timeout."""
 
+import os
+import signal
+import time
+
 import pytest
 import trio
 
 import quorate
 from quorate.ops.cli import app
 from quorate.testing import cluster
+from tests.helpers.computers import computers_of
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -36,3 +41,26 @@ async def test_new_clients_get_a_longer_session_timeout_and_running_ones_only_mo
             for asked_s, expected_ms in ((1, 40_000), (50, 50_000)):
                 async with quorate.connect(running.url, session_timeout=asked_s) as late:
                     assert await registered_ms(late, f"lock {asked_s}") == {expected_ms}
+
+
+@pytest.mark.long("scenarios")
+def test_nodes_with_a_minimum_outwait_a_silence_that_the_clusters_timeout_would_not(tmp_path):
+    def terms():
+        listed = computers.run("group", "ls", "-w", "simple").stdout
+        return [line.split("\t")[3] for line in listed.splitlines()]
+
+    with computers_of(tmp_path, 3, 1, "--election-min", "10s", "--leaders", "together") as computers:
+        assert computers.run("pause").returncode == 0
+        assert computers.add_to_all() == 1
+        before = terms()
+        os.kill(computers.running[1].process.pid, signal.SIGSTOP)
+        time.sleep(2)  # The silence, of four usual timeouts.
+        os.kill(computers.running[1].process.pid, signal.SIGCONT)
+        assert computers.add_to_all() == 2
+        assert (len(before), terms()) == (7, before)
+
+
+def test_a_minimum_that_no_cluster_could_have_is_refused(tmp_path, capsys):
+    flags = "--name", "n1", "--data", str(tmp_path), "--listen", "127.0.0.1:1", "--election-min", "1m"
+    assert app.run(["serve", *flags]) == 2
+    assert "--election-min 1m: an election timeout is 0.5 to 10 s" in capsys.readouterr().err

@@ -59,6 +59,7 @@ async def serve(
     audit: Annotated[str | None, Parameter(metavar="FILE")] = None,
     clients_per_address: Whole | None = None, clients_per_user: Whole | None = None,
     cache_mib: Whole | None = None, processes: Annotated[str | None, Parameter(metavar="N|auto")] = None,
+    election_min: Duration | None = None,
     config: Path | None = None, slow_ms: Whole | None = None, tracing: Flag | None = None,
     log_level: logs.Level | None = None,
     until_eof: Flag = False,
@@ -165,6 +166,9 @@ async def serve(
         cluster treats them as one computer. auto: three for four cores. Default: 1.
     config
         TOML file with the names of these options as keys; options on the command line win.
+    election_min
+        Use at least this election timeout, whatever `quorate cluster timing` has set. For nodes that are too
+        far apart to elect a leader without it.
     slow_ms
         Log calls that take this many milliseconds, with where their time went. Default: 500; 0: none.
     tracing
@@ -189,7 +193,7 @@ async def serve(
         audit=audit, clients_per_address=clients_per_address, clients_per_user=clients_per_user,
         allow_token_only=allow_token_only, cache_mib=cache_mib,
         database=database, database_schema=database_schema, database_failover=database_failover,
-        takeover=takeover, processes=processes, ordering=ordering,
+        takeover=takeover, processes=processes, ordering=ordering, election_min=election_min,
     )
     from quorate.ops.nodes.computer import Plan
 

@@ -45,7 +45,7 @@ resources:
   limits: {memory: 2Gi}
 
 # More settings of the nodes, as in docs/configuration.md: groups, replicas (copies of each group), leaders, machine,
-# audit (a file below /var/lib/quorate), clients-per-address, clients-per-user, slow-ms, log-level,
+# audit (a file below /var/lib/quorate), clients-per-address, clients-per-user, slow-ms, log-level, election-min,
 # allow-token-only, cache-mib, processes (nodes in each pod: raise resources by a core and 512Mi for each).
 settings: {}
 

@@ -168,6 +168,7 @@ spec:
                     allow-token-only: {type: boolean}
                     processes: {type: integer, minimum: 1, maximum: 32}
                     cache-mib: {type: integer, minimum: 1}
+                    election-min: {type: string}
                     slow-ms: {type: integer, minimum: 0}
                     log-level: {type: string, enum: [debug, info, warning, error]}
                 restore:
