@@ -6,6 +6,7 @@ from bisect import insort
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import partial
+from itertools import islice
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import Unavailable
@@ -19,6 +20,7 @@ from quorate.primitives.wire.records import Answer
 
 T = TypeVar("T")
 
+PARTITIONS_AT_ONCE: Final = 16
 _KEYS_BYTES_MAX: Final = ARGUMENT_BYTES_MAX - 64
 _KEY_OVERHEAD_BYTES: Final = 8
 """The most that a key adds to the arguments besides its own bytes: its head, and a value's length."""
@@ -33,8 +35,8 @@ class Walk(Generic[T]):
     each item goes to one.
     """
 
-    __slots__ = ("_after", "_given", "_left", "_made", "_op", "_partitions", "_port", "_read", "_ref",
-                 "_rows", "_turning", "_values")
+    __slots__ = ("_after", "_are_small", "_given", "_left", "_made", "_op", "_partitions", "_port", "_read",
+                 "_ref", "_rows", "_turning", "_values")
 
     def __init__(
         self, port: ClientPort, ref: Reference, op: int, made: Callable[[bytes, bytes], T], *, values: bool,
@@ -50,6 +52,8 @@ class Walk(Generic[T]):
         """The partitions not read to their end yet, the current one first; None before the first step."""
         self._rows: deque[tuple[bytes, bytes]] = deque()
         self._after = after
+        self._are_small = False
+        """Whether the last partition had a single page. Then the next ones are read together."""
         self._left: int | None = most
         self._given: Final = given
         self._turning: Final = Turns()
@@ -80,14 +84,19 @@ class Walk(Generic[T]):
             raise StopAsyncIteration
         rows_max = PAGE_ROWS_MAX if self._left is None else min(PAGE_ROWS_MAX, self._left)
         args = [*self._given, self._after, rows_max, self._values]
-        answer = await self._port.query(self._ref, self._op, args, partition=partitions[0], read=self._read)
-        rows, more = ([], False) if answer is None else decode_page(answer.result)
-        self._rows.extend(rows)
-        if more:
-            self._after = rows[-1][0]
-        else:
+        numbers = list(islice(partitions, PARTITIONS_AT_ONCE if self._are_small else 1))
+        for answer in await together([partial(self._ask, number, args) for number in numbers]):
+            rows, more = ([], False) if answer is None else decode_page(answer.result)
+            self._rows.extend(rows if self._left is None else rows[: self._left - len(self._rows)])
+            self._are_small = not more and not self._after
+            if more:
+                self._after = rows[-1][0]
+                return  # The following partitions are read again in their turn.
             self._after = b""
             partitions.popleft()
+
+    async def _ask(self, partition: int, args: list[Any]) -> Answer | None:
+        return await self._port.query(self._ref, self._op, args, partition=partition, read=self._read)
 
 
 class Merge(Generic[T]):

@@ -4,10 +4,11 @@ and lets each method finish with its own answer."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final
 
 from quorate.primitives.errors import Code, QuorateError, Unavailable
-from quorate.primitives.handles.handle import ClientPort, Taking
+from quorate.primitives.handles.handle import ClientPort, Taking, together
 from quorate.primitives.handles.running_steps import (
     RunningStep,
     are_resolved,
@@ -56,15 +57,12 @@ class Transaction(Taking):
     async def _resolve(self, steps: list[RunningStep]) -> None:
         """Finds the primitives, and creates those that are missing. That needs the right to write, so it
         looks first."""
-        for running in steps:
-            ref = running.ref
-            if ref.primitive is None and await self._port.partitions(ref) is None and ref.partitions == 0:
-                await self._port.spread(ref, (), create=True)
-            if running.is_spread:
-                raise running.refusal(
-                    "its keys are spread over partitions in several groups: open it by client.together(key), "
-                    "or with pinned=True; on the command line, use --together KEY"
-                )
+        port, unknown = self._port, [running.ref for running in steps if running.ref.primitive is None]
+        found = await together([partial(port.partitions, ref) for ref in unknown])
+        _refuse_spread(steps)
+        missing = [ref for ref, partitions in zip(unknown, found, strict=True) if partitions is None]
+        await together([partial(port.spread, ref, (), create=True) for ref in missing])
+        _refuse_spread(steps)  # Another client may have created one meanwhile.
 
     async def _read_outside(self, running: RunningStep) -> None:
         """Makes the calls of a method that are no part of the transaction."""
@@ -88,3 +86,12 @@ class Transaction(Taking):
                 self._port.forget(running.ref)
             await self._resolve(asking)
         raise Unavailable("primitives were deleted too often while the transaction was tried")
+
+
+def _refuse_spread(steps: list[RunningStep]) -> None:
+    for running in steps:
+        if running.is_spread:
+            raise running.refusal(
+                "its keys are spread over partitions in several groups: open it by client.together(key), or "
+                "with pinned=True; on the command line, use --together KEY"
+            )

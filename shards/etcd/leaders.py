@@ -31,6 +31,9 @@ class Group(Protocol):
     def leader(self) -> int:
         """The node that leads it; 0 if there is none, as far as this node knows."""
 
+    def patience(self) -> float:
+        """The factor for time limits, by the election timeout."""
+
 
 class Leaders:
     """Follows whether a key space has a leader."""
@@ -48,23 +51,24 @@ class Leaders:
         """Ends streams, until cancelled. ``ask`` asks other nodes for the leader if this one cannot tell, and
         returns whether it did."""
         while True:
-            began_s = trio.current_time()
-            waited_s = min(ASK_S, trio.current_time() - began_s) if await ask() else 0.0
+            began_s, patience = trio.current_time(), self._group.patience()
+            waited_s = min(ASK_S * patience, trio.current_time() - began_s) if await ask() else 0.0
             leader = self._group.leader()
             self._absent_s = 0.0 if leader else self._absent_s + waited_s + LOOK_S
             if leader and leader != self._last:
                 self._last = leader
                 self.changes += 1
-            if self._absent_s > END_S:
+            if self._absent_s > END_S * patience:
                 for scope in self._streams:
                     scope.cancel()
             await trio.sleep(LOOK_S)
 
     async def _require(self) -> None:
         """Raises Failure unless there is a leader."""
-        until_s = trio.current_time() + REFUSE_S
+        longest_s = REFUSE_S * self._group.patience()
+        until_s = trio.current_time() + longest_s
         while not self._group.leader():
-            if self._absent_s > REFUSE_S or trio.current_time() >= until_s:
+            if self._absent_s > longest_s or trio.current_time() >= until_s:
                 raise no_leader()
             await trio.sleep(_PAUSE_S)
 

@@ -65,6 +65,10 @@ class LocalView:
         driver = None if group is None else self._engine.groups.get(group)
         return driver if driver is not None and driver.replica.is_voter and not driver.is_halted else None
 
+    def patience(self) -> float:
+        """The factor for time limits, by the election timeout."""
+        return self._engine.timing.patience
+
     def leader(self) -> NodeId:
         """The node that leads the group; 0 if this node has not heard one lately."""
         driver = self.driver
@@ -84,7 +88,7 @@ class LocalView:
     async def ask(self, space: KeySpace) -> None:
         """Asks the group's leader, for a node without a replica."""
         has_answered = False
-        with trio.move_on_after(ASK_S):
+        with trio.move_on_after(ASK_S * self.patience()):
             try:
                 state = await space.state()
                 answer = await space.query(QueryOp.ALARMS, []) if self.has_alarms else None

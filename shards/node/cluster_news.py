@@ -16,9 +16,10 @@ from quorate.primitives.errors import Code
 from quorate.primitives.host.catalog import CatalogOp
 from quorate.primitives.wire.ids import CATALOG_ID, GROUP_SLOT, SlotId
 from quorate.primitives.wire.records import Query, Read, Type, encode_query
+from quorate.shards.system.timing import Timing
 
 PATIENCE_S: Final = 1.0
-"""A client waits so long for the answer. Then it looks for another node."""
+"""With the usual timing, a client waits so long for the answer. Then it looks for another node."""
 _PAUSE_S: Final = 0.02
 QUESTION: Final = encode_query(Query(
     SlotId(GROUP_SLOT), 0, CATALOG_ID, 0, Type.CATALOG, CatalogOp.LIST, Read.STALE, 0, ["", "", "", 1, 0], b""
@@ -39,12 +40,11 @@ class ClusterNews:
         self.have_come = False
         """Whether there were news since this node's start."""
 
-    async def catch_up(self) -> bool:
+    async def catch_up(self, timing: Timing) -> bool:
         """Waits until this node knows all that was logged before this call. False if it cannot know."""
-        with trio.move_on_after(PATIENCE_S):
+        with trio.move_on_after(PATIENCE_S * timing.patience):
             while True:
                 if await self._answer() == Code.OK:
-                    self.have_come = True
                     return True
                 await trio.sleep(_PAUSE_S)
         return False
@@ -53,6 +53,7 @@ class ClusterNews:
         answered, codes = trio.Event(), list[int]()
 
         def take(code: int, result: bytes) -> None:
+            self.have_come = self.have_come or code == Code.OK  # Also if the caller has given up.
             codes.append(code)
             answered.set()
 

@@ -52,6 +52,7 @@ from quorate.shards.process.faults import Contained
 from quorate.shards.process.logs import log
 from quorate.shards.process.on_behalf import ON_BEHALF, narrowed
 from quorate.shards.process.refused_clients import RefusedClients
+from quorate.shards.system.timing import Timing
 
 HANDSHAKE_S: Final = 5.0
 """A client has this long for its greeting, the TLS handshake included."""
@@ -74,6 +75,10 @@ class Inbox(Protocol):
     @property
     def shard_map(self) -> ShardMap | None:
         """The shard map; None before the cluster has formed."""
+
+    @property
+    def timing(self) -> Timing:
+        """This node's election timeout."""
 
     def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
         """Sends a request of the node itself to group 0."""
@@ -486,7 +491,8 @@ class ClientServer:
     async def _check(self, authenticator: Authenticator, client: _Client, hello: Hello) -> None:
         """Checks the token of a greeting, and goes on with the connection."""
         is_known = self._news.have_come and (not hello.token or authenticator.knows(hello.token))
-        if not is_known and self._engine.shard_map is not None and not await self._news.catch_up():
+        engine = self._engine
+        if not is_known and engine.shard_map is not None and not await self._news.catch_up(engine.timing):
             if client.connection in self._open:
                 client.link.send(client.protocol.sending(encode_refused("unavailable", NO_NEWS)))
                 self._close(client)

@@ -22,7 +22,7 @@ from quorate.shards.process.logs import log
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.placement import Founding
 from quorate.shards.system.state import ClusterState
-from quorate.shards.system.timing import USUAL, timing_of
+from quorate.shards.system.timing import timing_of
 
 
 class EnginePort(Protocol):
@@ -220,7 +220,7 @@ class Peers:
             if address is not None:
                 addresses[info.name] = address
         if self.connections is not None:
-            self.connections.patience = timing_of(state).election_ms / USUAL.election_ms
+            self.connections.patience = timing_of(state).patience
             self.connections.follow(addresses)
             for name, peer in list(self._up.items()):
                 refusal = self._objection(state, peer.hello)

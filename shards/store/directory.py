@@ -409,6 +409,12 @@ def _check_marker(path: Path) -> None:
         raise StoreDamaged(_refusal(path, fields["reason"] if fields else "the reason cannot be read"))
 
 
+def _is_for_process(path: Path) -> bool:
+    """Whether this is a directory ``+k`` that was prepared for a further process, and has no store yet."""
+    is_named = path.name[0] == "+" and path.name[1:].isdigit()
+    return is_named and path.is_dir() and not (path / "store").exists()
+
+
 def _check_unused(path: Path) -> None:
     """Checks that a directory without a ``store`` file has neither other programs' files nor the rest of a
     store. Hidden files and ``lost+found``, as on a new volume, are allowed."""
@@ -416,7 +422,7 @@ def _check_unused(path: Path) -> None:
     for other in sorted(path.iterdir()):
         if other.name in ("rocks", "founding", "admission", "recovering"):
             raise _damaged(path, f"it has {other.name} but no file named store")
-        is_of_volume = other.name == "lost+found" or other.name.startswith(".")
+        is_of_volume = other.name == "lost+found" or other.name.startswith(".") or _is_for_process(other)
         if other.name != "lock" and not is_of_volume and not other.name.endswith(NEW_SUFFIX):
             raise DirectoryRefused(
                 f"{path} has other files ({other.name}) and no store: give the node a directory of its own"

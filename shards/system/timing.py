@@ -24,6 +24,11 @@ class Timing(NamedTuple):
     election_ms: int = ELECTION_MS
     heartbeat_ms: int = 100
 
+    @property
+    def patience(self) -> float:
+        """The factor for time limits that include round trips between nodes, or an election."""
+        return self.election_ms / ELECTION_MS
+
     def objection(self) -> str:
         """Why a cluster cannot use this; empty if it can."""
         election, heartbeat = f"{self.election_ms / 1000:g} s", f"{self.heartbeat_ms / 1000:g} s"

@@ -160,6 +160,9 @@ def test_a_cluster_outlasts_each_whole_computer_and_replaces_and_removes_one(tmp
 
 @slow
 def test_recover_takes_the_groups_of_all_processes_of_a_surviving_computer(tmp_path):
+    for name in ("n1", "disk"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "n1" / "+2").symlink_to(tmp_path / "disk")
     with computers_of(tmp_path, 3, 2) as computers:
         computers.wait_for(even([1, 2, 3], 2))
         assert computers.add_to_all() == 1
@@ -170,8 +173,6 @@ def test_recover_takes_the_groups_of_all_processes_of_a_surviving_computer(tmp_p
         for manifest in (tmp_path / "n3" / "+2" / "rocks").glob("MANIFEST*"):
             manifest.write_text("broken")
         assert "+2 is damaged; its file" in command("recover", str(tmp_path / "n3"), "--yes").stderr
-        (tmp_path / "n1" / "+2").rename(tmp_path / "disk")
-        (tmp_path / "n1" / "+2").symlink_to(tmp_path / "disk")
         done = command("recover", str(tmp_path / "n1"), "--yes")
         assert (done.returncode, "is lost" in done.stderr) == (0, False), done.stderr
         computers.start(1, 2).wait_until_ready()

@@ -23,7 +23,8 @@ INTERVAL_S: Final = 1.0
 GROUPS_A_SECOND: Final = 1000
 """Larger clusters are looked at less often, since each look takes time from the nodes' own work."""
 ANSWER_S: Final = 0.8
-"""Later answers are not waited for."""
+"""With the usual timing, later answers are not waited for."""
+ANSWER_S_MAX: Final = 4.0
 VIEWERS_MAX: Final = 24
 _ITSELF: Final = Caller("", is_trusted=True)
 
@@ -135,7 +136,8 @@ class Console:
         nodes = [{"node": int(info.id), "name": info.name, "client": info.client_address} for info in infos]
         up = engine.forwarding.up
         connected = [int(info.id) for info in infos if info.id == engine.node or info.id in up]
-        observed = await self._observer.look(client, connected, ANSWER_S)
+        limit_s = min(ANSWER_S * engine.timing.patience, ANSWER_S_MAX)
+        observed = await self._observer.look(client, connected, limit_s)
         # A node may have gone while the others answered.
         connected = [node for node in connected if node == engine.node or node in up]
         return self._overview.take(time.time(), nodes, connected, *observed)

@@ -23,12 +23,15 @@ class Stage:
     """A group whose leader the test sets, with one open stream of each kind."""
 
     def __init__(self) -> None:
-        self.node = 1
+        self.node, self.factor = 1, 1.0
         self.leaders = Leaders(self)
         self.ended: list[tuple[Peer, str]] = []
 
     def leader(self) -> int:
         return self.node
+
+    def patience(self) -> float:
+        return self.factor
 
     async def stream(self, peer: Peer) -> None:
         exchange: Any = SimpleNamespace(peer=peer)
@@ -109,3 +112,12 @@ async def test_a_pause_of_the_node_does_not_count(autojump_clock: MockClock) -> 
         autojump_clock.jump(10 * END_S)
         await trio.sleep(LOOK_S)
         assert stage.ended == []
+
+
+async def test_a_longer_election_timeout_gives_an_election_longer(autojump_clock) -> None:
+    async with staged() as stage:
+        stage.node, stage.factor = 0, 4
+        await trio.sleep(3 * END_S)
+        assert not stage.ended
+        await trio.sleep(2 * END_S)
+        assert stage.ended == [(STRICT, NO_LEADER)]

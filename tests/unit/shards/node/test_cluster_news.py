@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import pytest
+import trio
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
-from quorate.shards.node.cluster_news import QUESTION
+from quorate.shards.node.cluster_news import PATIENCE_S, QUESTION, ClusterNews
 from quorate.shards.system.records import level_record, switch_record
 from quorate.shards.system.state import SYSTEM_VOTERS_MAX
+from quorate.shards.system.timing import Timing
 from tests.helpers.by_members import Growing
 from tests.helpers.by_snapshot import Engines
 
@@ -63,3 +65,15 @@ def test_a_node_that_comes_back_first_has_no_news_until_a_leader_has_told_it_wha
     engines.up[stale].propose(QUESTION, answered)
     engines.run(1000)
     assert codes == [True]
+
+
+@pytest.mark.parametrize(("election_ms", "is_in_time"), [(500, False), (2000, True)])
+async def test_news_from_far_away_count_even_if_a_client_gave_up(election_ms, is_in_time, autojump_clock):
+    async def answer(answered):
+        await trio.sleep(2 * PATIENCE_S)
+        answered(Code.OK, b"")
+
+    async with trio.open_nursery() as nursery:
+        news = ClusterNews(lambda question, answered: nursery.start_soon(answer, answered), lambda: None)
+        assert await news.catch_up(Timing(election_ms)) == is_in_time
+    assert news.have_come

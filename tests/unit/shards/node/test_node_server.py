@@ -46,6 +46,7 @@ from quorate.shards.node.server import NO_NEWS, UNREAD_BYTES_MAX, ClientServer
 from quorate.shards.process import authenticator as authenticating
 from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.system.access import NO_ACCESS, Token
+from quorate.shards.system.timing import USUAL
 from tests.helpers.by_hand import FrameStream, Witness
 from tests.helpers.router_server import until
 from tests.helpers.waiting import GUARD_S
@@ -63,6 +64,7 @@ class FakeEngine(Witness):
         self.frames: list[tuple[int, int, bytes]] = []
         self.closed: list[int] = []
         self.callers: dict[int, Caller] = {}
+        self.timing = USUAL
         self.code = Code.OK
         """The answer to requests of the node itself."""
 
