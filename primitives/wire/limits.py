@@ -21,6 +21,8 @@ ARGUMENT_BYTES_MAX: Final = 16 * 1024
 ENVELOPE_BYTES_MAX: Final = 64 * 1024
 """The CBOR that a server decodes in one frame."""
 CLIENT_FRAME_BYTES_MAX: Final = REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
+BODY_BYTES_MAX: Final = CLIENT_FRAME_BYTES_MAX - 2 * ARGUMENT_BYTES_MAX
+"""A request's body that fits into such a frame, with any arguments."""
 NODE_FRAME_BYTES_MAX: Final = 2 * REQUEST_BYTES_MAX + ENVELOPE_BYTES_MAX
 """A node's frames may be larger: an event may carry a value and the one that it replaced."""
 SHARED_FRAME_BYTES_MAX: Final = VALUE_BYTES_MAX + ENVELOPE_BYTES_MAX

@@ -9,7 +9,7 @@ from quorate.primitives.errors import Code, InvariantViolation, Overloaded, TooL
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
-from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX
+from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, BODY_BYTES_MAX
 from quorate.primitives.wire.position import Position
 from quorate.router.session.calls import Call, CallKind, SessionContext
 from quorate.router.session.groups import GroupSession
@@ -57,10 +57,12 @@ class Dispatcher:
         partition: int | None,
     ) -> Call:
         """Creates a user's call. Raises :class:`Overloaded` if too many calls are under way, and
-        :class:`TooLarge` if the arguments are over their limit."""
+        :class:`TooLarge` if the arguments or the body are over their limit."""
         packed = pack(args)
         if len(packed) > ARGUMENT_BYTES_MAX:
             raise TooLarge(f"arguments of {len(packed)} bytes; at most {ARGUMENT_BYTES_MAX} are carried")
+        if len(body) > BODY_BYTES_MAX:
+            raise TooLarge(f"a request of {len(body)} bytes; at most {BODY_BYTES_MAX} are carried")
         call = Call(kind, ref.type, op, packed, body)
         call.ref, call.key, call.partition = ref, key, partition or 0
         return self.admit(call)

@@ -11,7 +11,7 @@ import struct
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from quorate.primitives.errors import Code, Overloaded
+from quorate.primitives.errors import Code, Overloaded, TooLarge
 from quorate.primitives.handles.handle import SEQUENTIAL
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.types.etcd.machine import Op, QueryOp
@@ -180,7 +180,7 @@ class DirectCalls:
         now_ms = self._driver.begin()
         try:
             asked = self._core.command(now_ms, self._ref, Op.TRANSACT, [], body)
-        except Overloaded:  # A task waits for its turn.
+        except (Overloaded, TooLarge):  # A task waits for its turn, or refuses it.
             return False
         self._follow(_DirectCall(self, link, call, message, now_ms), asked)
         return True
@@ -198,7 +198,7 @@ class DirectCalls:
         level = SEQUENTIAL if is_local else None
         try:
             asked = self._core.query(now_ms, self._ref, QueryOp.RANGE, [], body, None, None, level)
-        except Overloaded:
+        except (Overloaded, TooLarge):
             return False
         self._follow(_DirectCall(self, link, call, message, now_ms), asked)
         return True

@@ -18,7 +18,10 @@ from quorate.bench.etcd_api.recording import Recording, load
 from quorate.bench.etcd_api.trials import TRIALS, mismatches, run_all
 from quorate.bench.nodes.process import NodeProcess
 from quorate.bench.peers.serving import free_ports
+from quorate.shards.etcd.wire.messages import encode
+from quorate.shards.serving.link import FAILED
 from tests.helpers.devprocess import ROOT
+from tests.helpers.etcd_client import EtcdClient, Refused
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -59,3 +62,24 @@ def test_a_trial_sees_what_it_saw_on_etcd_but_for_documented_differences(asked: 
     expected = [result for result in asked.recording.results if result.trial == name]
     got = run_all([TRIALS[name]], asked.address, asked.recording.seed, is_short=True)
     assert [one for one in mismatches(expected, got) if row_of(one) is None] == []
+
+
+@pytest.mark.parametrize("size", [1_580_000, 1_620_000, 2_000_000])
+def test_a_request_that_grpc_takes_but_etcd_does_not_leaves_the_node_running(asked, size):
+    large = b"x" * size
+    with EtcdClient(asked.address, GUARD_S) as client:
+        for fields in ({"key": b"k", "value": large}, {"key": large}):
+            with pytest.raises(Refused, match="request is too large"):
+                client.ask("Put", **fields)
+        for service, method, fields in [
+            ("etcdserverpb.KV", "Range", {"key": large}),
+            ("etcdserverpb.KV", "Range", {"key": b"a", "range_end": large, "limit": 1}),
+            ("etcdserverpb.KV", "DeleteRange", {"key": large}),
+            ("etcdserverpb.KV", "Txn", {"success": [{"request_put": {"key": b"k", "value": large}}]}),
+            ("etcdserverpb.KV", "Txn", {"compare": [{"key": large}]}),
+            ("v3lockpb.Lock", "Lock", {"name": large}), ("v3electionpb.Election", "Leader", {"name": large}),
+            ("v3electionpb.Election", "Campaign", {"name": b"e", "value": large}),
+        ]:
+            _, text, _ = client.call(f"/{service}/{method}", encode(f"{method}Request", fields))
+            assert FAILED not in text, method
+            assert client.values(b"never written") == [], method
