@@ -72,7 +72,7 @@ ADDRESSES_MAX: Final = 3
 """Addresses of a peer that are tried in turn."""
 _LOGGED_MAX: Final = 256
 """Hosts whose last problem is remembered, so that it is not logged again."""
-_NOTSENT_BYTES: Final = 256 * 1024
+_NOTSENT_BYTES: Final = 128 * 1024
 """Unsent bytes that the kernel keeps. The rest waits in :class:`PeerQueue`, which sends urgent frames
 first."""
 _TCP_NOTSENT_LOWAT: Final = 25

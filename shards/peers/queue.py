@@ -19,8 +19,8 @@ from quorate.router.wire.frames import HEADER
 from quorate.shards.messages.wire import PeerFrameKind, SectionKind
 from quorate.shards.ports.effects import Priority
 
-FRAME_BYTES_TARGET: Final = 1 << 20
-"""Size of a frame, unless a single section is larger."""
+FRAME_BYTES_TARGET: Final = 128 << 10
+"""Size of a frame, unless a single section is larger. Heartbeats cannot overtake a frame that has begun."""
 DROP_BYTES: Final = 16 << 20
 """Above this size, new messages with log entries are dropped. Raft sends them again."""
 QUEUED_BYTES_MAX: Final = 64 << 20
