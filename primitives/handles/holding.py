@@ -232,7 +232,8 @@ class Held(Taking):
 
     def _deleted(self) -> QuorateError:
         """The error of a block whose primitive was deleted."""
-        return SessionLost(f"{self.WHAT} {self._called!r} is lost: the primitive was deleted")
+        why = "the primitive was deleted, or the user has lost the right to it"
+        return SessionLost(f"{self.WHAT} {self._called!r} is lost: {why}")
 
     def _cancel_block(self, reason: Exception) -> None:
         """Cancels the block, which then raises ``reason``. Does nothing outside of the block."""

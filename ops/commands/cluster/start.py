@@ -233,6 +233,7 @@ async def dev(
         Client port of the first node; the others use the next ports. Peer ports are 100 higher.
     data
         Directory for the data. Default: a temporary directory that is deleted at the end.
+        A cluster that exists there keeps its groups, replicas, leaders and ordering.
     groups
         Number of data groups.
     replicas
