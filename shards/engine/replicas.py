@@ -116,6 +116,7 @@ class Replicas:
             self._levels,
         )
         driver.reads_need_sync = self._settings.shares_store
+        driver.reads.follower.patience = self._patience()
         if former is None:
             driver.reads.follower.number_from(int.from_bytes(self._boot_id[:8], "big"))
         if stored.membership.incoming == (stored.identity.replica,):
@@ -130,6 +131,10 @@ class Replicas:
         self.config = config
         for driver in self._groups.values():
             driver.replica.retime(config)
+            driver.reads.follower.patience = self._patience()
+
+    def _patience(self) -> float:
+        return self.config.election_ticks / self._settings.raft.election_ticks
 
     def open_state(self, group: GroupId, epoch: int) -> Applier:
         """Opens a group's state from the store."""

@@ -24,6 +24,7 @@ from quorate.router.links.link import ByteLink
 from quorate.router.links.network import Poller
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.access.audit import Audit, Caller, Outcome
+from quorate.shards.engine.engine import Engine
 from quorate.shards.etcd.crowd import Crowd
 from quorate.shards.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.etcd.leaders import Leaders, no_leader
@@ -412,7 +413,7 @@ class Gateway:
             ("KV/DeleteRange", "DeleteRange", "DeleteRange", _of_space(keys.delete_range)),
             ("KV/Txn", "Txn", "Txn", _of_space(partial(keys.transact, width_max=self._settings.max_txn_ops))),
             ("KV/Compact", "Compaction", "Compaction", _of_space(keys.compact)),
-            ("Lease/LeaseGrant", "LeaseGrant", "LeaseGrant", _grant),
+            ("Lease/LeaseGrant", "LeaseGrant", "LeaseGrant", partial(_grant, self._node.engine)),
             ("Lease/LeaseRevoke", "LeaseRevoke", "LeaseRevoke", _of_space(leases.revoke)),
             ("Lease/LeaseTimeToLive", "LeaseTimeToLive", "LeaseTimeToLive", _of_space(leases.time_to_live)),
             ("Lease/LeaseLeases", "LeaseLeases", "LeaseLeases", _of_space(leases.leases)),
@@ -556,8 +557,8 @@ def _of_queues(name: str) -> Method:
     return lambda session, request: getattr(session.queues, name)(request)
 
 
-def _grant(session: _Session, request: Message) -> Awaitable[Fields]:
-    return leases.grant(session.space, request, session.random)
+def _grant(engine: Engine, session: _Session, request: Message) -> Awaitable[Fields]:
+    return leases.grant(session.space, request, session.random, engine.timing.election_ms)
 
 
 async def _refuse(method: Unserved, peer: Peer, data: bytes) -> bytes:

@@ -28,7 +28,6 @@ from quorate.primitives.types.etcd.wire import (
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
 from quorate.router.client.client import Client
-from quorate.router.session.settings import shortest_timeout_ms
 from quorate.shards.etcd.wire.refusals import failure_of, is_crowd
 from quorate.shards.etcd.wire.varints import varint
 
@@ -86,11 +85,6 @@ class KeySpace:
             b"\x20" + varint(member.term),
         )
         """What an encoded ``ResponseHeader`` has before and behind the revision."""
-
-    @property
-    def shortest_lease_s(self) -> int:
-        """The cluster's shortest session timeout, rounded up."""
-        return -(-shortest_timeout_ms(self._client.driver.core.settings.election_ms) // 1000)
 
     def header(self, revision: int) -> bytes:
         """An encoded ``ResponseHeader``."""

@@ -67,7 +67,7 @@ class FollowerReads:
     """The follower reads of one replica, and how fresh its state is known to be."""
 
     __slots__ = ("_new", "_number", "_proofs", "_proven_ms", "_rounds", "_waiting",
-                 "has_left", "has_waiting")
+                 "has_left", "has_waiting", "patience")
 
     def __init__(self) -> None:
         self._new: list[tuple[Origin, Query]] = []
@@ -76,6 +76,8 @@ class FollowerReads:
         """Whether any query waits."""
         self.has_left = False
         """Whether a query that could be answered was left for the next round."""
+        self.patience = 1.0
+        """The factor for both times in an exchange, whose two round trips grow with the election timeout."""
         self._number = 0
         self._rounds: dict[int, int] = {}
         """When each exchange without a reply began, by number."""
@@ -122,14 +124,15 @@ class FollowerReads:
         self._new.clear()
         self._waiting = []
         for one in waiting:
-            query = one.query
+            query, wait_ms = one.query, WAIT_MS
             if query.read == Read.STALE:
+                wait_ms = int(WAIT_MS * self.patience)
                 good, otherwise = self._is_fresh(one), ReadDecision.UNPROVEN
             else:
                 good, otherwise = revision >= query.bound, ReadDecision.BEHIND
             if good:
                 yield one, ReadDecision.SERVE
-            elif now_ms >= one.arrived_ms + WAIT_MS or (leads and otherwise is ReadDecision.BEHIND):
+            elif now_ms >= one.arrived_ms + wait_ms or (leads and otherwise is ReadDecision.BEHIND):
                 yield one, otherwise
             else:
                 self._waiting.append(one)
@@ -146,7 +149,7 @@ class FollowerReads:
     def begin(self, now_ms: int) -> int | None:
         """Begins an exchange with the leader if a query needs one. Returns its number, else None."""
         rounds = self._rounds
-        if rounds and now_ms < rounds[self._number] + ROUND_MS:
+        if rounds and now_ms < rounds[self._number] + int(ROUND_MS * self.patience):
             return None
         if not any(one.query.read == Read.STALE for one in self._waiting):
             return None

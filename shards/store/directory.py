@@ -359,7 +359,10 @@ def _refusal(path: Path, reason: str) -> str:
 def _unusable(path: Path, error: OSError) -> DirectoryRefused:
     """Names the file that failed, too: a node that ran as another user may have left it."""
     at = "" if error.filename in (None, str(path)) else f" ({error.filename})"
-    return DirectoryRefused(f"cannot use {path} as the data directory: {error.strerror}{at}")
+    why = f"{error.strerror}{at}"
+    if path.is_symlink() and not os.path.exists(path):
+        why = f"it is a link to {path.readlink()}, which is missing; mount that disk"
+    return DirectoryRefused(f"cannot use {path} as the data directory: {why}")
 
 
 def _make(path: Path) -> None:

@@ -11,6 +11,8 @@ import quorate
 from quorate.ops.cli import app
 from quorate.testing import cluster
 from tests.helpers.computers import computers_of
+from tests.helpers.devprocess import free_port
+from tests.helpers.etcd_client import EtcdClient
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -64,3 +66,11 @@ def test_a_minimum_that_no_cluster_could_have_is_refused(tmp_path, capsys):
     flags = "--name", "n1", "--data", str(tmp_path), "--listen", "127.0.0.1:1", "--election-min", "1m"
     assert app.run(["serve", *flags]) == 2
     assert "--election-min 1m: an election timeout is 0.5 to 10 s" in capsys.readouterr().err
+
+
+@pytest.mark.long("scenarios")
+def test_the_first_lease_of_etcd_after_a_change_is_as_long_as_the_shortest_session(tmp_path):
+    address = f"127.0.0.1:{free_port(1)}"
+    with computers_of(tmp_path, 1, 1, "--etcd", address) as computers, EtcdClient(address, GUARD_S) as client:
+        assert computers.run("cluster", "timing", "--election", "2s").returncode == 0
+        assert client.ask("LeaseGrant", TTL=2)["TTL"] == 8

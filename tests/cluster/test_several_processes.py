@@ -173,6 +173,9 @@ def test_recover_takes_the_groups_of_all_processes_of_a_surviving_computer(tmp_p
         for manifest in (tmp_path / "n3" / "+2" / "rocks").glob("MANIFEST*"):
             manifest.write_text("broken")
         assert "+2 is damaged; its file" in command("recover", str(tmp_path / "n3"), "--yes").stderr
+        (tmp_path / "disk").rename(tmp_path / "unmounted")
+        assert "mount that disk" in command("recover", str(tmp_path / "n1"), "--yes").stderr
+        (tmp_path / "unmounted").rename(tmp_path / "disk")
         done = command("recover", str(tmp_path / "n1"), "--yes")
         assert (done.returncode, "is lost" in done.stderr) == (0, False), done.stderr
         computers.start(1, 2).wait_until_ready()

@@ -116,7 +116,12 @@ def _recover_directory(directory: Path, also: Sequence[Path], *, yes: bool) -> i
 
 
 def _further(*directories: Path) -> list[Path]:
-    """The directories that ``serve --processes`` has made in these."""
+    """The directories that ``serve --processes`` has made in these. Raises Failure if one is away."""
+    for link in (path for data in directories for path in data.glob("+*") if not path.exists()):
+        raise Failure(
+            f"{link} is a link to {link.readlink()}, which is missing: mount that disk, or remove the link "
+            "to give up its groups"
+        )
     found = [directory_of(data, number) for data in directories for number in further_numbers(data)]
     return [path for path in found if is_member(path)]
 
@@ -151,8 +156,8 @@ def _opened(path: Path) -> Iterator[tuple[StoreDirectory, RocksStore]]:
             store = opened.enter_context(closing(RocksStore.open(directory)))
         except StoreDamaged:
             raise Failure(
-                f"the store in {path} is damaged; its file `damaged` has the reason. Move it away, and "
-                "recover from the other survivors: see docs/operations.md#when-a-quorum-is-lost"
+                f"the store in {path} is damaged; its file `damaged` has the reason. Recover from the other "
+                "directories, also those of further processes: see docs/operations.md#when-a-quorum-is-lost"
             ) from None
         yield directory, store
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import AsyncGenerator
+from contextlib import suppress
 from typing import Any, Final
 
 import trio
@@ -15,11 +16,15 @@ from quorate.ops.commands.cluster.condition import Condition
 from quorate.ops.commands.cluster.survey import Survey
 from quorate.ops.commands.cluster.top_page import fitted, printed, simple
 from quorate.ops.commands.data.following import follow, until_ended
+from quorate.primitives.errors import QuorateError
+from quorate.primitives.wire.limits import ELECTION_MS
+from quorate.router.client.client import Client
 from quorate.shards.monitoring.rates import Statuses, frame
 
 INTERVAL_S: Final = 1.0
 _PATIENCE_S: Final = 1.0
-"""A node that takes longer to answer is shown as down."""
+"""With the usual election timeout, a node that takes longer to answer is shown as down."""
+_MAP_S: Final = 3.0
 
 
 async def top(
@@ -45,7 +50,7 @@ async def top(
         condition = Condition(client, survey.again)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(survey.run)
-            frames = _frames(survey, condition, interval)
+            frames = _frames(client, survey, condition, interval)
             if common.write == "table" and sys.stdout.isatty():
                 code = await _live(common, frames, count)
             else:
@@ -55,16 +60,19 @@ async def top(
 
 
 async def _frames(
-    survey: Survey, condition: Condition, interval_s: float
+    client: Client, survey: Survey, condition: Condition, interval_s: float
 ) -> AsyncGenerator[Row, None]:
     before: Statuses | None = None
     before_at = trio.current_time()
+    with trio.move_on_after(_MAP_S), suppress(QuorateError):  # A node that is not ready is shown, too.
+        await client.shard_map()  # The election timeout comes with it.
     while True:
         now = trio.current_time()
-        nodes, answers = await survey.ask(_PATIENCE_S)
+        patience_s = _PATIENCE_S * client.driver.core.settings.election_ms / ELECTION_MS
+        nodes, answers = await survey.ask(patience_s)
         more: dict[str, Any] = {}
-        with trio.move_on_after(_PATIENCE_S):
-            more = await condition.ask(survey.status, _PATIENCE_S) or {}
+        with trio.move_on_after(patience_s):
+            more = await condition.ask(survey.status, patience_s) or {}
         page = frame(nodes, answers, before, now - before_at)
         if "database" in survey.status:
             page.setdefault("database", None)  # No process answers.

@@ -95,7 +95,7 @@ def run(
         File for the results. Default: bench-DATE-TIME.json.
     """
     if find_spec(_HISTOGRAMS) is None:
-        raise Failure("quorate bench run needs the package hdrhistogram; make install-bench installs it")
+        raise Failure("quorate bench run needs the package hdrhistogram; install the extra quorate[bench]")
     _check(
         callers=callers or (), groups=groups, value_bytes=value_bytes or (), keys=(keys,), nodes=(nodes,)
     )

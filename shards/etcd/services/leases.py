@@ -13,8 +13,9 @@ from quorate.primitives.types.etcd.handle_reading import read_lease_keys, read_l
 from quorate.primitives.types.etcd.machine import Op, QueryOp
 from quorate.primitives.types.etcd.machine_leases import TTL_S_MAX
 from quorate.primitives.types.etcd.wire import Refusal
-from quorate.primitives.wire.limits import INT_MAX
+from quorate.primitives.wire.limits import ELECTION_MS, INT_MAX
 from quorate.primitives.wire.records import U64
+from quorate.router.session.settings import shortest_timeout_ms
 from quorate.shards.etcd.space import KeySpace
 from quorate.shards.etcd.wire.messages import Fields, Message, encode
 from quorate.shards.etcd.wire.refusals import refusal
@@ -25,11 +26,11 @@ _ENCODED_MAX: Final = 2000
 """Leases that a listing encodes before other tasks get their turn."""
 
 
-async def grant(space: KeySpace, request: Message, random: Random) -> Fields:
-    """``LeaseGrant``"""
+async def grant(space: KeySpace, request: Message, random: Random, election_ms: int = ELECTION_MS) -> Fields:
+    """``LeaseGrant``. A lease lives at least as long as the shortest session at that election timeout."""
     if request.TTL > TTL_S_MAX:
         raise refusal(Refusal.TTL_TOO_LARGE)
-    ttl_s = max(TTL_S_MIN, space.shortest_lease_s, request.TTL)
+    ttl_s = max(TTL_S_MIN, -(-shortest_timeout_ms(election_ms) // 1000), request.TTL)
     while True:
         lease = request.ID or random.randint(1, INT_MAX)
         answer = await grant_etcd_lease(space.command, space.query, lease, ttl_s)

@@ -88,7 +88,8 @@ def test_bench_run_rejects_bad_options_before_it_starts_anything(
 def test_bench_run_names_the_missing_package(run: Ran, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bench_run, "find_spec", lambda name: None)
     assert run() == (
-        1, "", "quorate: quorate bench run needs the package hdrhistogram; make install-bench installs it\n"
+        1, "",
+        "quorate: quorate bench run needs the package hdrhistogram; install the extra quorate[bench]\n",
     )
 
 

@@ -230,3 +230,17 @@ def test_follower_reads_are_recognized_by_one_byte() -> None:
     assert all(is_follower_read(encode_query(question(read))) for read in others)
     assert not is_follower_read(b"")
     assert not is_follower_read(b"\x10")
+
+
+def test_with_a_longer_election_timeout_a_distant_leader_can_prove_freshness() -> None:
+    local = FollowerReads()
+    local.patience = 4.0
+    local.add(origin(1), question(Read.STALE, 0))
+    assert verdicts(local, 1000) == {}
+    first = local.begin(1000)
+    assert first is not None
+    for now_ms in range(1050, 1850, 50):
+        assert verdicts(local, now_ms) == {}
+        local.begin(now_ms)
+    local.round_confirmed(first, Index(0))
+    assert verdicts(local, 1850) == {1: ReadDecision.SERVE}
