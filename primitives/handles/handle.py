@@ -363,10 +363,19 @@ def check_revision(revision: int, what: str = "revision") -> int:
     return revision
 
 
+def _has_event_loop() -> bool:
+    try:
+        anyio.current_time()
+    except RuntimeError:  # Releases of anyio differ in the subclass.
+        return False
+    return True
+
+
 async def together(calls: Sequence[Callable[[], Awaitable[T]]]) -> list[T]:
     """Runs ``calls`` concurrently and returns their results in order. The first error cancels the others and
-    is raised itself, without an exception group."""
-    if len(calls) <= 1:
+    is raised itself, without an exception group. Without an event loop, as in the simulator, they take turns.
+    """
+    if len(calls) <= 1 or not _has_event_loop():
         return [await call() for call in calls]
     results: dict[int, T] = {}
     errors: list[Exception] = []
