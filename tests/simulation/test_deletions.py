@@ -21,7 +21,7 @@ MANY = Setting(
 @pytest.mark.parametrize("setting", [NAMES, TOKENS], ids=["names", "tokens"])
 def test_every_seed_holds_and_deletes(setting: Setting) -> None:
     deleted = []
-    for seed in range(201, 201 + TIMES):
+    for seed in range(204, 204 + TIMES):
         try:
             world = run_seed(seed, setting)
         except VIOLATIONS as violation:
