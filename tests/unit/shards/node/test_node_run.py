@@ -20,6 +20,7 @@ from quorate.shards.node.node import run_node
 from quorate.shards.ports.settings import EngineSettings
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.process.config import NodeConfig, NodeFailed, StartError
+from quorate.shards.store.directory import StoreDirectory
 from quorate.shards.store.rocks import RocksStore
 from tests.helpers.by_hand import FrameStream
 
@@ -165,9 +166,11 @@ async def test_a_directory_of_another_node_is_reported_in_one_line(tmp_path: Pat
 
 
 async def test_another_list_of_nodes_is_reported_in_one_line(tmp_path: Path) -> None:
+    """The node stopped while it founded the cluster. Later, group 0 knows the nodes instead of the list."""
     config = await a_config(tmp_path)
-    async with running(config):
-        pass
+    directory = StoreDirectory.open(config.data, config.name)
+    directory.record_founding({config.name: directory.store_id})
+    directory.close()
     other = replace(config, cluster={**config.cluster, "n2": ("127.0.0.1", 1)})
     assert "was founded with nodes n1; --cluster lists n1, n2" in await fails(other, StartError)
 
