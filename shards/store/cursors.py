@@ -7,7 +7,7 @@ compiled: compiled objects do not support weak references.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, Protocol
+from typing import Final, NoReturn, Protocol, cast
 
 from quorate.shards.ports.store import StoreFailed
 
@@ -25,15 +25,23 @@ class DatabaseIterator(Protocol):
     def value(self) -> bytes: ...
 
 
+class _Released:
+    """Takes the place of an iterator. A property would cost a scan a call into Python for each row."""
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise StoreFailed("the store is closed")
+
+
 class Cursor:
     """An iterator that works until it is released."""
 
-    __slots__ = ("__weakref__", "_iterator", "_options", "failure", "user")
+    __slots__ = ("__weakref__", "_options", "failure", "iterator", "user")
 
     def __init__(
         self, iterator: DatabaseIterator, options: object, failure: Callable[[Exception], Exception]
     ) -> None:
-        self._iterator: DatabaseIterator | None = iterator
+        self.iterator = iterator
+        """Do not keep it: it keeps the database open. Raises ``StoreFailed`` after the release."""
         # RocksDB's iterator points into the options, for its upper bound, without keeping them alive. If they
         # were freed, it would read whatever memory takes their place.
         self._options = options
@@ -42,14 +50,6 @@ class Cursor:
         self.user: object = None
         """The scan that moved the iterator last."""
 
-    @property
-    def iterator(self) -> DatabaseIterator:
-        """The iterator. Do not keep it: it keeps the database open. Raises ``StoreFailed`` after the
-        release."""
-        if self._iterator is None:
-            raise StoreFailed("the store is closed")
-        return self._iterator
-
     def release(self) -> None:
         """Drops the iterator."""
-        self._iterator = None
+        self.iterator = cast(DatabaseIterator, _Released())
