@@ -118,10 +118,15 @@ class Group(NamedTuple):
             yield from self._elections(number, replica)
             if replica.has is not None:
                 yield from self._leader(number, replica, replica.has)
-            if self.removed and number not in self.setting.voters[self.removed // 2]:
+            if self._has_left(number):
                 yield f"{number} is destroyed", self._with({number: Replica(is_gone=True)})
             if not self.setting.rules.commit_is_saved_with_entries and replica.commit:
                 yield f"{number} restarts", self._with({number: replica._replace(commit=0, has=None)})
+
+    def _has_left(self, number: int) -> bool:
+        """Whether a replica is a former voter, and so may be destroyed. One that is still to come is not."""
+        *former, now = self.setting.voters[: self.removed // 2 + 1]
+        return number not in now and any(number in voters for voters in former)
 
     def _with(self, changes: dict[int, Replica]) -> Group:
         replicas = tuple(changes.get(number, replica) for number, replica in enumerate(self.replicas))

@@ -65,6 +65,10 @@ def test_a_group_that_replaces_voters_loses_nothing_and_finds_a_leader(voters: t
     _without_fault(membership.initial(membership.Rules(), *voters, terms=2, entries=5))
 
 
+def test_a_single_voter_can_be_replaced_twice() -> None:
+    _without_fault(membership.initial(membership.Rules(), {0}, {1}, {2}, terms=3, entries=9))
+
+
 @pytest.mark.long("planted-bugs")
 @pytest.mark.parametrize("rule", membership.Rules._fields)
 def test_each_rule_of_membership_is_needed(rule: str) -> None:
