@@ -34,7 +34,8 @@ async def rebalance(*, dry_run: Flag = False, background: Flag = False, common: 
     """Even out the slots of groups, and the replicas and leaderships of nodes.
 
     The balancer evens out replicas and leaderships by itself. Slots move only with this command, and when
-    groups are added or removed.
+    groups are added or removed. The command ends when slots and replicas have moved. Leaderships follow:
+    each node hands over about one a second.
 
     Parameters
     ----------
