@@ -147,6 +147,16 @@ def _worst(status: Mapping[str, Any]) -> str:
     return reasons[0]["weight"] if reasons else "good"
 
 
+def with_readiness(status: Mapping[str, Any]) -> dict[str, Any]:
+    """A cluster does not count as healthy if the node that answers is not ready. Its groups may all have
+    leaders, of which that node does not hear."""
+    if status["ready"] or "health" not in status or _worst(status) in ("bad", "warning"):
+        return {**status}
+    more = "It may be starting, or cut off from other nodes: ask another."
+    reason = {"weight": "warning", "text": "The node that answers is not ready.", "more": more}
+    return {**status, "health": [reason, *status["health"]]}
+
+
 def word(status: Mapping[str, Any]) -> str:
     """Is it healthy? In a word or two."""
     return _WORDS[_worst(status)]

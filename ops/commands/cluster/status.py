@@ -16,7 +16,7 @@ from quorate.ops.cli.exits import DONE, FAILED, UNAVAILABLE, Failure
 from quorate.ops.cli.output import Column, Columns, Format, Row, write_answer, write_line, write_rows
 from quorate.ops.cli.tables import printable
 from quorate.ops.cli.values import show_bytes, show_seconds
-from quorate.ops.commands.cluster.condition import SLOW, WAITING, Condition, reasons, title
+from quorate.ops.commands.cluster.condition import SLOW, WAITING, Condition, reasons, title, with_readiness
 from quorate.ops.commands.cluster.processes import DATABASE, PROCESSES, process_rows
 from quorate.ops.commands.cluster.survey import ask_directly
 from quorate.shards.monitoring.rates import as_processes
@@ -88,7 +88,7 @@ async def status(
             return {**found, **(await condition.ask(found, CONDITION_S) or {})}
 
         first = await (_with_hashes(look) if hashes else look())
-        status = await after_elections(first, _is_final, look)
+        status = with_readiness(await after_elections(first, _is_final, look))
     status |= {name: first[name] for name in _OF_HASHES if name in first}
     compared = compare(status.get("hashes", []))
     write(common.write, status, compared)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from quorate.ops.cli.exits import UNAVAILABLE, Failure
-from quorate.ops.commands.cluster.condition import Condition, title
+from quorate.ops.commands.cluster.condition import Condition, title, with_readiness
 from quorate.ops.commands.cluster.status import check_leaders, check_replicas
 from quorate.primitives.errors import Unavailable
 from quorate.shards.monitoring.dashboard.health import Reason, reasons
@@ -102,6 +102,16 @@ def test_status_says_why_it_fails_if_only_the_node_that_answers_knows_no_leader(
     with pytest.raises(Failure, match="node 2 is not ready") as failure:
         check_leaders({"node": 2, "ready": False, "led": {"groups": 9, "leaderless": []}})
     assert failure.value.code == UNAVAILABLE
+
+
+@pytest.mark.parametrize(("is_ready", "weights", "said"), [
+    (True, [], "is healthy"), (False, [], "needs attention"), (False, ["info"], "needs attention"),
+    (False, ["bad"], "are blocked"),
+])
+def test_a_status_that_fails_does_not_call_the_cluster_healthy(is_ready, weights, said) -> None:
+    health = [{"weight": weight} for weight in weights]
+    status = {"ready": is_ready, "nodes": NODES, "health": health, "led": {"groups": 9, "leaderless": []}}
+    assert said in title(with_readiness(status))
 
 
 NODE: dict[str, Any] = {
