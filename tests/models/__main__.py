@@ -1,4 +1,4 @@
-"""``python -m tests.models`` explores the models to larger bounds than the tests do. It takes some minutes."""
+"""``python -m tests.models`` explores the models to larger bounds than the tests do, in some minutes."""
 
 from __future__ import annotations
 
