@@ -166,7 +166,7 @@ class _Sizing:
 
     async def _settle(self, url: str) -> None:
         """Waits until the groups log nothing more: rows are removed by log entries after the call has
-        returned. Events that expire meanwhile are logged too, and prolong the wait."""
+        returned."""
         before = -1
         async with connect(url) as client:
             while before != (now := sum(one["applied"] for one in (await client.status())["groups"])):
