@@ -86,6 +86,7 @@ class Options(msgspec.Struct, kw_only=True, forbid_unknown_fields=True, rename="
     health: str | None = None
     grpc: str | None = None
     etcd: str | list[str] | None = None
+    etcd_advertise: str | list[str] | None = None
     etcd_max_txn_ops: int | None = None
     etcd_progress_interval: str | float | None = None
     etcd_tls_min_version: str | float | None = None
@@ -316,8 +317,22 @@ def etcd_settings(options: Options) -> EtcdSettings:
         _at_least_one(options.etcd_max_txn_ops, "etcd-max-txn-ops") or usual.max_txn_ops,
         _seconds(options.etcd_progress_interval, "etcd-progress-interval") or usual.progress_interval_s,
         known[0], _seconds(options.etcd_compact_after, "etcd-compact-after"),
-        _at_least_one(options.etcd_compact_revisions, "etcd-compact-revisions"),
+        _at_least_one(options.etcd_compact_revisions, "etcd-compact-revisions"), _etcd_advertised(options),
     )
+
+
+def _etcd_advertised(options: Options) -> tuple[tuple[Address, str], ...]:
+    """Parses ``--etcd-advertise``. Raises Failure."""
+    found = _etcd(options.etcd_advertise, "etcd-advertise")
+    served = {namespace for _, namespace in _etcd(options.etcd)}
+    for address, namespace in found:
+        suffix = f"/{namespace}" if namespace else ""
+        given = f"--etcd-advertise {address}{suffix}"
+        if namespace not in served:
+            raise Failure(f"{given}: the node does not serve this namespace; add --etcd HOST:PORT{suffix}")
+        if address.is_wildcard:
+            raise Failure(f"{given}: clients cannot connect to this address; name a host that they can reach")
+    return found
 
 
 def data_directory(text: str, base: Path) -> Path:
@@ -464,22 +479,22 @@ def _modules(given: str | Sequence[str] | None) -> tuple[str, ...]:
     return found
 
 
-def _etcd(given: str | Sequence[str] | None) -> tuple[tuple[Address, str], ...]:
+def _etcd(given: str | Sequence[str] | None, flag: str = "etcd") -> tuple[tuple[Address, str], ...]:
     """Parses ``HOST:PORT/NAMESPACE``, where the namespace may be missing. Raises Failure."""
     found: dict[Address, str] = {}
     for text in [given] if isinstance(given, str) else given or ():
         where, slash, namespace = text.partition("/")
-        address = parse_address(where, "etcd")
+        address = parse_address(where, flag)
         if address in found:
-            raise Failure(f"--etcd {address} is given twice")
+            raise Failure(f"--{flag} {address} is given twice")
         try:
             found[address] = check_namespace(namespace)
         except (QuorateError, ValueError) as error:
-            raise Failure(f"--etcd {text}: {error}") from None
+            raise Failure(f"--{flag} {text}: {error}") from None
         if slash and not namespace:
-            raise Failure(f"--etcd {text}: name a namespace behind the slash, or leave both out")
+            raise Failure(f"--{flag} {text}: name a namespace behind the slash, or leave both out")
     if len(set(found.values())) < len(found):
-        raise Failure("--etcd: each namespace can be served at one address of a node")
+        raise Failure(f"--{flag}: each namespace can be served at one address of a node")
     return tuple(found.items())
 
 

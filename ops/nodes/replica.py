@@ -87,6 +87,8 @@ class ReplicaConfig:
     log_level: logs.Level | None = None
     """Configures structlog for the whole process to log to standard error from this level on. None leaves
     structlog as it is; unless the program has configured it, only warnings and errors are logged."""
+    etcd_advertise: str | Sequence[str] = ()
+    """Addresses that clients of etcd find in the member list, in the form of ``etcd``. Default: ``etcd``."""
     etcd_max_txn_ops: int | None = None
     """The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128."""
     etcd_progress_interval: float | None = None
@@ -201,11 +203,12 @@ def checked_config(
 
 
 def _options(config: ReplicaConfig) -> Options:
-    cluster, tls = config.cluster, config.tls or Tls()
+    cluster, tls, advertised = config.cluster, config.tls or Tls(), config.etcd_advertise
     return Options(
         name=config.name, data=os.fspath(config.data), listen=config.listen, peer=config.peer,
         admin=config.admin, health=config.health, advertise=config.advertise,
         etcd=config.etcd if isinstance(config.etcd, str) else list(config.etcd),
+        etcd_advertise=advertised if isinstance(advertised, str) else list(advertised),
         etcd_max_txn_ops=config.etcd_max_txn_ops, etcd_progress_interval=config.etcd_progress_interval,
         etcd_tls_min_version=config.etcd_tls_min_version, etcd_compact_after=config.etcd_compact_after,
         etcd_compact_revisions=config.etcd_compact_revisions, grpc=config.grpc,

@@ -5,6 +5,7 @@
 - ``gateway.py``: an address, and what each of its callers uses of a key space (``space.py``)
 - ``logins.py``, ``rights.py``: who the callers are, and what they may do
 - ``local_view.py``: what the node knows without others; ``leaders.py``: calls that require a leader
+- ``headers.py``: the header of each answer, with its term
 - ``direct.py``: answers most puts and ranges without a task
 - ``crowd.py``: the limits of watches and waiting calls
 """

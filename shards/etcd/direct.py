@@ -23,6 +23,7 @@ from quorate.router.grpc.status import Status
 from quorate.router.session.calls import Call as Asked
 from quorate.router.session.calls import CallKind
 from quorate.router.session.core import SessionCore
+from quorate.shards.etcd.headers import Headers
 from quorate.shards.etcd.wire.refusals import is_crowd
 from quorate.shards.etcd.wire.varints import read_varint, varint
 from quorate.shards.process.faults import ends_node, faults
@@ -145,22 +146,20 @@ class DirectCalls:
     """The direct calls of one caller."""
 
     __slots__ = (
-        "_begin", "_core", "_driver", "_end", "_explain", "_leave", "_ref", "_soon", "_under_way", "begun",
+        "_core", "_driver", "_explain", "_headers", "_leave", "_ref", "_soon", "_under_way", "begun",
     )
 
     def __init__(
-        self, driver: ClientDriver, ref: Reference, head: tuple[bytes, bytes], soon: Soon,
+        self, driver: ClientDriver, ref: Reference, headers: Headers, soon: Soon,
         explain: Callable[[Any], Failure],
         leave: Callable[[Link, Call, bytes, bool], object],
     ) -> None:
-        """``driver`` is that of the caller's client, and ``ref`` the key space. ``head``: what a
-        ``ResponseHeader`` has before and behind the revision. ``soon`` is ``Waker.soon``. ``explain`` tells
-        what an error is to a client of etcd, and ``leave`` leaves a call to a task."""
+        """``driver`` is that of the caller's client, and ``ref`` the key space. ``soon`` is ``Waker.soon``.
+        ``explain`` tells what an error is to a client of etcd, and ``leave`` leaves a call to a task."""
         self._driver: Final = driver
         self._core: Final[SessionCore] = driver.core
         self._ref: Final = ref
-        self._begin: Final = head[0] + b"\x18"
-        self._end: Final = head[1]
+        self._headers: Final = headers
         self._soon: Final = soon
         self._explain: Final = explain
         self._leave: Final = leave
@@ -258,7 +257,7 @@ class DirectCalls:
             self._leave(link, call, begun.message, True)
             return
         result = answer.result
-        header = b"".join((self._begin, varint(U64.unpack_from(result)[0]), self._end))
+        header = self._headers.encode(U64.unpack_from(result)[0])
         if asked.kind == CallKind.COMMAND:
             link.connection.answer(call, b"".join((b"\x0a", varint(len(header)), header)))
             return

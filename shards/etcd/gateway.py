@@ -43,7 +43,7 @@ from quorate.shards.etcd.services.snapshots import Snapshots
 from quorate.shards.etcd.services.unserved import UNSERVED, Unserved
 from quorate.shards.etcd.serving.dialect import ETCD
 from quorate.shards.etcd.serving.json_calls import JsonCalls
-from quorate.shards.etcd.space import NAME, REQUEST_S, KeySpace, Member
+from quorate.shards.etcd.space import NAME, REQUEST_S, KeySpace
 from quorate.shards.etcd.watching.feed import Feed
 from quorate.shards.etcd.watching.source import Source
 from quorate.shards.etcd.watching.watches import serve_watches
@@ -72,7 +72,6 @@ CREATE_S: Final = 1.0
 LATE_S: Final = 1.0
 """How often direct calls are looked for that take too long, and clients that are idle."""
 _ITSELF: Final = Caller("", is_trusted=True)
-_TERM: Final = 1
 
 Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
 """Returns the fields of its answer, or the encoded answer."""
@@ -178,11 +177,12 @@ class Gateway:
         async with attach([self._address], partial(self._dial, _ITSELF), name="etcd") as client:
             client.driver.soon = self._soon
             await self._create(self._space(client))
-            self._own = self._space(client)  # By now the node knows its cluster's id.
+            self._own = self._space(client)
             if self._feed is None:
                 self._feed = Feed(self._own, self._source, self._crowd, lambda: self._view.leader() != 0)
                 self._lines = Lines(self._feed)
             self._feed.space = self._own
+            await self._ask()  # Otherwise the first answers of a node without a replica have too low a term.
             self._ready.set()
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(keep_running, "compacting etcd's keys", self._compact, self._own)
@@ -197,10 +197,10 @@ class Gateway:
 
     async def _compact(self, space: KeySpace) -> None:
         """Compacts the key space regularly, if the settings say so."""
-        policy = policy_of(self._settings, self._node.data, self._namespace, space.member.cluster)
+        view = self._view
+        policy = policy_of(self._settings, self._node.data, self._namespace, view.headers.cluster())
         if policy is not None:
-            view = self._view
-            await compact_regularly(space, policy, view.known, lambda: view.leader() == space.member.number)
+            await compact_regularly(space, policy, view.known, lambda: view.leader() == view.headers.member)
 
     async def _create(self, space: KeySpace) -> None:
         """Creates the key space, as soon as the cluster permits it: one that is being upgraded does not."""
@@ -263,13 +263,8 @@ class Gateway:
             raise ConnectionRefusedError("the caller may not read any more")
         return self._connect(caller)
 
-    def _member(self) -> Member:
-        shard_map = self._node.engine.shard_map
-        cluster = 1 if shard_map is None else int.from_bytes(shard_map.cluster_id[:8], "big") or 1
-        return Member(cluster, int(self._node.engine.node), _TERM)
-
     def _space(self, client: Client) -> KeySpace:
-        space = KeySpace(client, self._namespace, self._member())
+        space = KeySpace(client, self._namespace, self._view.headers.encode)
         self._view.resolve(space.ref)
         return space
 
@@ -372,9 +367,7 @@ class Gateway:
     def _begun(self, client: Client, lines: Lines) -> _Session:
         space, driver = self._space(client), client.driver
         space.keeper = lines.feed.space
-        direct = DirectCalls(
-            driver, space.ref, space.header_parts, self._soon, failure_of, self.port.begin
-        )
+        direct = DirectCalls(driver, space.ref, self._view.headers, self._soon, failure_of, self.port.begin)
         return _Session(space, lines, self._random, driver, direct)
 
     # --- Direct calls ---------------------------------------------------------------------------------
@@ -522,7 +515,7 @@ class Gateway:
     async def _status(self, peer: Peer, data: bytes) -> bytes:
         """``Status``: needs no other node."""
         await self._logins.reader(peer)
-        header = self._header(self._view.known().revision)
+        header = self._header(self._view.revision())
         return encode("StatusResponse", {"header": header, **self._cluster.status()})
 
     async def _authenticate(self, peer: Peer, data: bytes) -> bytes:
@@ -531,7 +524,7 @@ class Gateway:
         if self._node.engine.cluster is None:  # The node does not know yet whether access control is on.
             await self._until_ready(is_stream=False)
         caller = await self._logins.log_in(peer, request.name, request.password)
-        header = self._header(0 if self._rights.denial(caller) else self._view.known().revision)
+        header = self._header(0 if self._rights.denial(caller) else self._view.revision())
         return encode("AuthenticateResponse", {"header": header, "token": request.password})
 
     async def _tell_auth(self, peer: Peer, data: bytes) -> bytes:
@@ -544,9 +537,7 @@ class Gateway:
         """The header of an answer from this node alone. Raises Failure before the cluster has formed."""
         if self._node.engine.shard_map is None:
             raise no_leader()
-        cluster, number, term = self._member()
-        fields = {"cluster_id": cluster, "member_id": number, "revision": revision, "raft_term": term}
-        return encode("ResponseHeader", fields)
+        return self._view.headers.encode(revision)
 
 
 def _of_space(function: Callable[[KeySpace, Message], Awaitable[Fields | bytes]]) -> Method:

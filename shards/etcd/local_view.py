@@ -19,6 +19,7 @@ from quorate.primitives.wire.ids import GroupId, NodeId, PrimitiveId, SlotId
 from quorate.primitives.wire.records import U64, Query, Read, decode_answer
 from quorate.router.slots import slot_of_name
 from quorate.shards.engine.engine import Engine
+from quorate.shards.etcd.headers import Headers
 from quorate.shards.etcd.space import FIRST, NAME, KeySpace
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.serving.calls import Failure
@@ -43,6 +44,7 @@ class LocalView:
     def __init__(self, engine: Engine, namespace: str) -> None:
         self._engine: Final = engine
         self._namespace: Final = namespace
+        self.headers: Final = Headers(engine, namespace, NAME)
         self._slot: SlotId | None = None
         self._known = Known()
         self._has_answered = False
@@ -92,11 +94,12 @@ class LocalView:
             try:
                 state = await space.state()
                 answer = await space.query(QueryOp.ALARMS, []) if self.has_alarms else None
-            except Failure:
-                pass  # That is the news: no leader serves the key space.
-            else:
                 alarms = () if answer is None else decode_alarms(answer.result[U64.size :])
                 self._known, has_answered = Known(state.revision, state.oldest, tuple(alarms)), True
+                group, base = self.headers.place()
+                self.headers.raise_term(base + await space.raft_term(group))
+            except Failure:
+                pass  # That is the news: no leader serves the key space.
         self._has_answered = has_answered
 
     # --- The replica's state --------------------------------------------------------------------------
@@ -110,6 +113,11 @@ class LocalView:
                 revision, oldest = U64.unpack_from(state)[0], U64.unpack_from(state, U64.size)[0]
                 self._known = Known(revision, oldest, tuple(decode_alarms(alarms[U64.size :])))
         return self._known
+
+    def revision(self) -> int:
+        """The latest revision that this node has applied, or has sent to a client. A follower passes on the
+        leader's answer to a put before it applies the put."""
+        return max(self.known().revision, self.headers.revision)
 
     def resolve(self, ref: Reference) -> bool:
         """Tells a client which primitive the key space is, so that it needs no leader to look the name up.

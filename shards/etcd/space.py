@@ -29,7 +29,6 @@ from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
 from quorate.router.client.client import Client
 from quorate.shards.etcd.wire.refusals import failure_of, is_crowd
-from quorate.shards.etcd.wire.varints import varint
 
 T = TypeVar("T")
 
@@ -53,14 +52,6 @@ class State(NamedTuple):
     """The oldest revision that can be read; 0: any."""
 
 
-class Member(NamedTuple):
-    """What each answer says of the node that sends it."""
-
-    cluster: int
-    number: int
-    term: int
-
-
 class Found(NamedTuple):
     """The answer to a range."""
 
@@ -73,27 +64,24 @@ class Found(NamedTuple):
 class KeySpace:
     """The key space. Except where they say otherwise, the methods raise Failure."""
 
-    def __init__(self, client: Client, namespace: str, member: Member) -> None:
+    def __init__(
+        self, client: Client, namespace: str, header: Callable[[int], bytes] = lambda revision: b""
+    ) -> None:
         self._client: Final = client
         self._counts: Final = Counts()
         self.keeper = self
         """Holds the revisions of long reads, which needs the right to write."""
         self.ref: Final = Reference(namespace, NAME, EtcdMachine.TYPE, 0, None)
-        self.member: Final = member
-        self.header_parts: Final = (
-            b"\x08" + varint(member.cluster) + b"\x10" + varint(member.number),
-            b"\x20" + varint(member.term),
-        )
-        """What an encoded ``ResponseHeader`` has before and behind the revision."""
-
-    def header(self, revision: int) -> bytes:
-        """An encoded ``ResponseHeader``."""
-        begin, end = self.header_parts
-        return b"".join((begin, b"\x18", varint(revision), end)) if revision else begin + end
+        self.header: Final = header
+        """Encodes the ``ResponseHeader`` for a revision."""
 
     async def create(self) -> None:
         """Creates the key space, so that operators see it before it has keys. Raises QuorateError."""
         await self._client.spread(self.ref, [], create=True)
+
+    async def raft_term(self, group: int) -> int:
+        """Asks a group's leader for its Raft term. The caller must be the node itself."""
+        return int((await _told(self._client.admin("group", group)))["term"])
 
     async def command(self, op: int, arguments: list[Any], body: bytes = b"") -> Answer:
         """Runs a command."""

@@ -434,6 +434,8 @@ def _etcd_services(config: NodeConfig) -> dict[str, str]:
     for (host, port), namespace in config.etcd:
         reached = config.advertise[0] if is_wildcard(host) else host
         found[service_name(namespace)] = address_text((reached, port))
+    for address, namespace in config.etcd_settings.advertise:
+        found[service_name(namespace)] = address_text(address)
     return found
 
 

@@ -69,6 +69,8 @@ class EtcdSettings:
     """Revisions are compacted when they have been out of date for so long. None: not by age."""
     compact_revisions: int | None = None
     """Revisions are compacted when so many have followed. None: not by number."""
+    advertise: tuple[tuple[Address, str], ...] = ()
+    """Addresses that the member list has instead of the listening ones, each with its namespace."""
     stream_backup: BackupStream | None = field(default=None, compare=False)
     """Answers ``etcdctl snapshot save``: nodes do not know the format of backups. None: it is refused."""
 

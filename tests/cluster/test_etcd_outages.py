@@ -114,6 +114,47 @@ def test_a_node_that_is_cut_off_ends_only_what_requires_a_leader(nodes: Nodes, r
     assert line(patient)["result"]["events"][0]["kv"]["mod_revision"] == "3"
 
 
+def term_at(nodes: Nodes, name: str) -> int:
+    return int(nodes.ask(name, "Status")["header"]["raft_term"])
+
+
+def test_a_node_that_missed_an_election_answers_with_a_lower_term(nodes: Nodes) -> None:
+    leader = begin(nodes, 3)
+    others = [one for one in NAMES if one != leader]
+    before = term_at(nodes, leader)
+    with blocking.connect(nodes.url(leader)) as client:  # A node stores its state before it hashes it.
+        wait_until(lambda: client.status(hashes=True)["hashes_missing"] == [])
+    nodes.nodes[leader].process.send_signal(signal.SIGSTOP)
+    wait_until(lambda: term_at(nodes, others[0]) > before)
+    later = nodes.ask(others[0], "Put", key=b"k", value=b"2")["header"]["raft_term"]
+    nodes.nodes[leader].process.kill()
+    for name in NAMES:
+        nodes.nodes.pop(name).end()
+    nodes.serve(leader)
+    wait_until(lambda: nodes.status(leader, "/readyz/serializable_read") == 200)
+    assert before <= nodes.ask(leader, "Range", key=b"k", serializable=True)["header"]["raft_term"] < later
+
+
+def test_a_node_without_a_replica_learns_the_term_of_each_election(nodes: Nodes) -> None:
+    leader = begin(nodes, 1)
+    other = next(one for one in NAMES if one != leader)
+    before = term_at(nodes, leader)
+    assert nodes.ask(other, "Put", key=b"k")["header"]["raft_term"] == before
+    nodes.nodes.pop(leader).end()
+    nodes.serve(leader, replicas=1)
+    nodes.wait_until_ready(leader)
+    wait_until(lambda: before < term_at(nodes, other) == term_at(nodes, leader))
+
+
+@pytest.mark.parametrize("replicas", [3, 1], ids=["a follower", "a node without a replica"])
+def test_status_is_never_behind_a_put_that_the_node_has_acknowledged(nodes: Nodes, replicas: int) -> None:
+    leader = begin(nodes, replicas)
+    with EtcdClient(nodes.address(next(one for one in NAMES if one != leader)), GUARD_S) as client:
+        for number in range(30):
+            put = client.ask("Put", key=b"k", prev_kv=bool(number % 2))
+            assert client.ask("Status")["header"]["revision"] == put["header"]["revision"]
+
+
 def test_a_node_that_starts_without_a_majority_serves_what_it_has_and_lets_watches_wait(nodes: Nodes) -> None:
     begin(nodes, 3)
     wait_until(lambda: nodes.ask("n1", "Status")["header"]["revision"] == 2)

@@ -12,7 +12,7 @@ from quorate.primitives.types.etcd.handle import Etcd
 from quorate.primitives.types.etcd.wire import EtcdPut
 from quorate.primitives.wire.records import Answer
 from quorate.router.session.settings import SessionSettings
-from quorate.shards.etcd.space import KeySpace, Member
+from quorate.shards.etcd.space import KeySpace
 from tests.helpers.local_group import Group
 from tests.helpers.local_port import LocalPort
 
@@ -28,7 +28,7 @@ class SpacePort(LocalPort):
         """Another client."""
         client: Any = self
         self.driver = SimpleNamespace(core=SimpleNamespace(settings=SessionSettings()))
-        self.space = KeySpace(client, "", Member(1, 1, 1))
+        self.space = KeySpace(client, "")
 
     async def query(self, ref: Any, op: int, *args: Any, **options: Any) -> Answer | None:
         self.asked.append(op)

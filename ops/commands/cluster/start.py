@@ -39,6 +39,9 @@ async def serve(
     etcd: Annotated[
         Sequence[str] | None, Parameter(metavar="HOST:PORT[/NAMESPACE]", read=str, repeats=True)
     ] = None,
+    etcd_advertise: Annotated[
+        Sequence[str] | None, Parameter(metavar="HOST:PORT[/NAMESPACE]", read=str, repeats=True)
+    ] = None,
     etcd_max_txn_ops: Whole | None = None, etcd_progress_interval: Duration | None = None,
     etcd_tls_min_version: Version | None = None, etcd_compact_after: Duration | None = None,
     etcd_compact_revisions: Whole | None = None,
@@ -90,6 +93,9 @@ async def serve(
         Address for the gRPC API, which programs in other languages use without a proxy. Default: none.
     etcd
         Address for clients of etcd, which see the key space of the namespace. May be repeated. Default: none.
+    etcd_advertise
+        Address that clients of etcd find in the member list, for a node behind a port mapping. May be
+        repeated, once for each namespace. Default: the address of --etcd.
     etcd_max_txn_ops
         The most checks of a transaction of etcd's clients, and steps in each branch. Default: 128.
     etcd_progress_interval
@@ -182,6 +188,7 @@ async def serve(
     flags = Options(
         name=name, data=data, listen=listen, peer=peer, admin=admin, health=health, advertise=advertise,
         etcd=None if etcd is None else list(etcd), grpc=grpc,
+        etcd_advertise=None if etcd_advertise is None else list(etcd_advertise),
         etcd_max_txn_ops=etcd_max_txn_ops, etcd_progress_interval=etcd_progress_interval,
         etcd_tls_min_version=etcd_tls_min_version, etcd_compact_after=etcd_compact_after,
         etcd_compact_revisions=etcd_compact_revisions,

@@ -63,7 +63,11 @@ class Cluster:
                 "clientURLs": [f"{self._scheme}://{address}"] if address else [],
             }
         # Clients that take their endpoints from this list need the standbys.
-        for name, address in () if database is None else database.others(f"etcd {self._namespace}".strip()):
+        standbys: dict[str, str] = {}
+        if database is not None:
+            standbys.update(database.others(f"etcd {self._namespace}".strip()))
+            standbys.update(database.others(f"advertised etcd {self._namespace}".strip()))
+        for name, address in standbys.items():
             url = f"{self._scheme}://{address}"
             yield {"ID": 1 << 32 | crc32(name.encode()), "name": name, "peerURLs": [url], "clientURLs": [url]}
 
@@ -83,7 +87,7 @@ class Cluster:
         return {
             "version": VERSION, "dbSize": size, "dbSizeInUse": size, "leader": int(leader),
             "raftIndex": 0 if driver is None else max(applied, int(driver.replica.commit)),
-            "raftAppliedIndex": applied, "raftTerm": 1 if driver is None else int(driver.replica.term),
+            "raftAppliedIndex": applied, "raftTerm": self._view.headers.term(),
             "errors": [*([] if leader else [NO_LEADER]), *map(str, self._alarms.known())],
         }
 

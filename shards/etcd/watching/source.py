@@ -21,7 +21,7 @@ from quorate.router.grpc.status import Status
 from quorate.router.links.link import ByteLink
 from quorate.router.tls.certificates import Credentials
 from quorate.shards.etcd.local_view import LocalView
-from quorate.shards.etcd.space import KeySpace, Member
+from quorate.shards.etcd.space import KeySpace
 from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.serving.calls import Failure
 
@@ -59,7 +59,7 @@ class Source:
         """
         async with attach([self._address], self._dial, name="etcd watches") as client:
             client.driver.soon = self._soon
-            space = KeySpace(client, self._namespace, Member(0, 0, 0))
+            space = KeySpace(client, self._namespace)
             async with await space.watch(after, is_kept=True) as events:
                 self.primitive = space.ref.primitive
                 yield events

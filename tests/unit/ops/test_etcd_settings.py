@@ -49,6 +49,10 @@ def test_a_file_sets_them(tmp_path: Path, version: str) -> None:
         ({"etcd_compact_revisions": -1}, "--etcd-compact-revisions -1: expected"),
         ({"etcd_compact_after": 5, "etcd_compact_revisions": 5}, "use one"),
         ({"etcd_tls_min_version": "1.1"}, "--etcd-tls-min-version 1.1: expected 1.2 or 1.3"),
+        ({"etcd_advertise": "outer:2379"}, "--etcd-advertise outer:2379: the node does not serve"),
+        ({"etcd": "127.0.0.1:2", "etcd_advertise": "outer:2/shop"}, "add --etcd HOST:PORT/shop"),
+        ({"etcd": "127.0.0.1:2", "etcd_advertise": "0.0.0.0:2"}, "0.0.0.0:2: clients cannot connect"),
+        ({"etcd": "127.0.0.1:2", "etcd_advertise": ["a:2", "b:2"]}, "--etcd-advertise: each namespace"),
     ],
 )
 def test_a_mistake_names_the_flag(given: dict[str, Any], said: str) -> None:

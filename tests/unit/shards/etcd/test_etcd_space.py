@@ -15,7 +15,7 @@ from quorate.primitives.types.etcd import machine_entries as etcd_entries
 from quorate.primitives.types.etcd.machine import Op, QueryOp
 from quorate.primitives.types.etcd.machine_revisions import GRACE_MS, HOLD_MS
 from quorate.primitives.types.etcd.wire import EtcdFlag, EtcdRange, Refusal
-from quorate.shards.etcd.space import KeySpace, Member
+from quorate.shards.etcd.space import KeySpace
 from quorate.shards.serving.calls import Failure
 from tests.helpers.space_port import SpacePort
 
@@ -125,7 +125,7 @@ async def test_a_listing_in_pages_counts_each_entry_a_few_times(
 
     monkeypatch.setattr(etcd_entries, "between", counted)
     client: Any = port
-    spaces = [KeySpace(client, "", Member(1, 1, 1)) for _ in range(nodes)]
+    spaces = [KeySpace(client, "") for _ in range(nodes)]
     asked = EtcdRange(b"k", b"l", limit=6, flags=EtcdFlag.REVERSE if way == "backwards" else 0)
     for turn in range(len(keys)):
         revision, page = await spaces[turn % nodes].range(asked)
