@@ -100,7 +100,7 @@ def settings_of(first: Settings, number: int, count: int) -> Settings:
         return address._replace(port=address.port + number - 1)
 
     name = process_name(first.name, number)
-    advertised = tuple((moved(one), space) for one, space in first.etcd_settings.advertise)
+    advertised = tuple((moved(Address(*one)), space) for one, space in first.etcd_settings.advertise)
     members = first.cluster[first.name], *first.cluster.values(), *first.join
     return replace(
         first, name=name, data=directory_of(first.data, number), listen=moved(first.listen),
@@ -127,9 +127,9 @@ def _check(first: Settings, count: int) -> None:
         raise Failure("--processes is for Raft nodes; with --database, one process does all the work")
     if first.peer is None:
         raise Failure(f"--peer is missing: the {count} processes of {first.name} must reach one another")
-    for address, _ in first.etcd_settings.advertise:
-        if address.port + count - 1 > 65535:
-            raise Failure(f"--etcd-advertise {address}: {count} ports must fit below 65536")
+    for (host, port), _ in first.etcd_settings.advertise:
+        if port + count - 1 > 65535:
+            raise Failure(f"--etcd-advertise {Address(host, port)}: {count} ports must fit below 65536")
     ranges = sorted(_addresses(first), key=lambda one: one[1].port)
     for at, (flag, address) in enumerate(ranges):
         last = address.port + (0 if flag == "health" else count - 1)
