@@ -2,5 +2,6 @@
 
 - ``connection.py``: the server's end of a connection
 - ``headers.py``: header blocks (HPACK); ``requests.py``: what those of a request say
+- ``compression.py``: inflates messages
 - ``status.py``: how calls end
 """

@@ -5,6 +5,7 @@ returns what to send. Everything that a client can make it keep has a limit:
 
 - messages of up to ``MESSAGE_BYTES_MAX``. Those that are larger than a stream's window take turns, with
   ``LARGE_BYTES_MAX`` at a time, and all that were not answered yet have ``HELD_BYTES_MAX``;
+- compressed messages count with their inflated size, and inflating stops at the limit;
 - frames that make work and ask for nothing, such as calls that are cancelled at once, come at a limited rate.
 
 Answers are never refused for their size. The owner bounds them: it begins few calls with large answers at a
@@ -19,6 +20,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Final
 
+from quorate.router.grpc.compression import GZIP, RATIO_MAX, Damaged, inflate
 from quorate.router.grpc.headers import (
     BEGIN,
     LIST_BYTES_MAX,
@@ -100,6 +102,9 @@ HELD_BYTES_MAX: Final = 128 << 20
 or were granted room."""
 SMALL_BYTES: Final = 4096
 """Messages up to this size pass however much a connection holds."""
+INFLATED_MESSAGES: Final = HELD_BYTES_MAX // MESSAGE_BYTES_MAX
+"""One :meth:`Connection.receive` inflates at most as much as so many of the largest messages. The limit on
+held bytes does not ensure that: a call that is cancelled at once holds nothing."""
 UNSENT_BYTES_MAX: Final = 16 << 20
 """If more than this waits for the client, reads are made again later, and their answers are not kept."""
 CROWDED_BYTES: Final = 128 << 20
@@ -189,7 +194,7 @@ class Call:
         self.credit = STREAM_WINDOW_BYTES
         """How much more it may send."""
         self.held = 0
-        """How much was received that the service has not taken."""
+        """How much was received that the service has not taken. Compressed messages count as inflated."""
         self.partial: bytearray | None = None
         """What has come of a message that is not complete."""
         self.missing = 0
@@ -243,9 +248,11 @@ class Connection:
         "_chores_s",
         "_credit",
         "_decoder",
+        "_deferred",
         "_encoder",
         "_held",
         "_in",
+        "_inflated",
         "_is_useful",
         "_large",
         "_last",
@@ -264,6 +271,7 @@ class Connection:
         "_unsent",
         "_waiting",
         "_window",
+        "inflated_bytes_max",
         "is_greeted",
         "needing_leader",
         "postponed",
@@ -296,6 +304,14 @@ class Connection:
         """What was granted for large messages."""
         self._queued_large: Final[OrderedDict[int, Call]] = OrderedDict()
         """Calls that wait until fewer large messages are under way."""
+        self.inflated_bytes_max = MESSAGE_BYTES_MAX
+        """How far a message is inflated. The owner may lower it for an unauthenticated client. A call that
+        needs more then waits, and its ``held`` exceeds this bound. The owner fails that call, or restores the
+        bound and calls :meth:`resume`: the first call of a valid user arrives before anything is checked."""
+        self._deferred: Final[dict[Call, int]] = {}
+        """The calls that wait for that, each with the bytes that were added to its ``held``."""
+        self._inflated = 0
+        """How much the present :meth:`receive` has inflated."""
         self._now = 0.0
         self._pinged_s = -math.inf
         self._strikes = 0
@@ -353,6 +369,7 @@ class Connection:
         """Handles what was received at a time in seconds. Raises :class:`Broken` and :class:`NotHttp2`."""
         events: list[Event] = []
         self._now = now
+        self._inflated = 0
         if self._in:
             data = self._in + data
         at, end = 0, len(data)
@@ -376,6 +393,18 @@ class Connection:
             self._frame(data[at + 3], data[at + 4], stream, data[at + HEAD_BYTES : after], events)
             at = after
         self._in = data[at:] if at < end else b""
+        return events
+
+    def resume(self) -> list[Event]:
+        """Continues the calls that wait for ``inflated_bytes_max``, if it is restored. Raises
+        :class:`Broken`."""
+        events: list[Event] = []
+        if self._deferred and self.inflated_bytes_max >= MESSAGE_BYTES_MAX:
+            self._inflated = 0
+            for call in list(self._deferred):
+                self._hold(call, -self._deferred.pop(call))
+                if call.status < 0:
+                    self._messages(call, b"", events)
         return events
 
     def _put(self, data: bytes) -> None:
@@ -539,6 +568,9 @@ class Connection:
                 self._drop(call, PROTOCOL_ERROR, events)
             return
         if not stream & 1 or stream <= self._last:
+            if stream & 1 and flags & END_STREAM and self._are_trailers(block):
+                self._spend(1)  # They come late, like the data in `_data`.
+                return
             code = STREAM_CLOSED if stream == self._last else PROTOCOL_ERROR
             raise self._broken(code, "a stream cannot be used again")
         self._last = stream
@@ -573,6 +605,13 @@ class Connection:
             raise Malformed(str(many)) from None
         except BadHeaders as error:
             raise self._broken(COMPRESSION_ERROR, str(error)) from None
+
+    def _are_trailers(self, block: bytes) -> bool:
+        """Decodes the headers of a closed stream, which may change the table."""
+        try:
+            return not any(name[:1] == b":" for name, _ in self._decode(block))
+        except Malformed:
+            return False
 
     def _read_request(self, block: bytes) -> Request:
         """Decodes the headers of a request. Raises :class:`Malformed`."""
@@ -609,8 +648,9 @@ class Connection:
         if call is None:
             if not stream & 1 or stream > self._last:
                 raise self._broken(PROTOCOL_ERROR, "data has no call")
+            # The call has ended before the client had sent all. RFC 9113, 5.1, says to discard the rest:
+            # nginx takes a second reset for the failure of a call that has succeeded.
             self._spend(1)
-            self._reset(stream, STREAM_CLOSED)  # Perhaps it was answered before the client had sent all.
             return
         call.credit -= size
         if call.has_ended or call.credit < 0:
@@ -656,17 +696,14 @@ class Connection:
             call.partial = bytearray()
         partial = call.partial
         partial += payload
+        if self._deferred and call in self._deferred:
+            return
         at, size = 0, len(partial)
         while size - at >= PREFIX_BYTES:
             length = int.from_bytes(partial[at + 1 : at + PREFIX_BYTES], "big")
-            if partial[at]:
-                coding = request.encoding.decode("latin-1") or "none"
-                text = f"messages may not be compressed, and this one is ({coding})"
-                if not call.has_begun:
-                    call.has_begun = True
-                    block = self._encoder.begin((b"grpc-accept-encoding", b"identity"))
-                    self._put(frame(HEADERS, END_HEADERS, call.stream, block))
-                self._refuse(call, Status.UNIMPLEMENTED, text, events)
+            form = partial[at]
+            if form and (form != 1 or request.encoding != GZIP):
+                self._refuse_form(call, form, events)
                 return
             if length > MESSAGE_BYTES_MAX:
                 self._refuse(call, Status.RESOURCE_EXHAUSTED, too_large(length, MESSAGE_BYTES_MAX), events)
@@ -674,7 +711,12 @@ class Connection:
             end = at + PREFIX_BYTES + length
             if end > size:
                 break
-            events.append((call, bytes(partial[at + PREFIX_BYTES : end]), call.has_ended and end == size))
+            data = bytes(partial[at + PREFIX_BYTES : end])
+            message = self._inflate(call, data, events) if form else data
+            if message is None:
+                del partial[:at]
+                return
+            events.append((call, message, call.has_ended and end == size))
             at = end
         if at < size:
             if call.has_ended:
@@ -688,6 +730,54 @@ class Connection:
         call.missing = 0
         if call.has_ended and not at:
             events.append((call, None, True))
+
+    def _refuse_form(self, call: Call, form: int, events: list[Event]) -> None:
+        """Fails a call whose message is neither plain nor gzip, in the words of gRPC for Go."""
+        coding = call.request.encoding.decode("latin-1")
+        if form != 1:
+            code, text = Status.INTERNAL, f"grpc: received unexpected payload format {form}"
+        elif coding in ("", "identity"):
+            code, text = Status.INTERNAL, "grpc: compressed flag set with identity or empty encoding"
+        else:
+            code = Status.UNIMPLEMENTED
+            text = f'grpc: Decompressor is not installed for grpc-encoding "{coding}"'
+            if not call.has_begun:
+                call.has_begun = True
+                block = self._encoder.begin((b"grpc-accept-encoding", b"identity,gzip"))
+                self._put(frame(HEADERS, END_HEADERS, call.stream, block))
+        self._refuse(call, code, text, events)
+
+    def _inflate(self, call: Call, data: bytes, events: list[Event]) -> bytes | None:
+        """Inflates a message, and counts it as held. None: the call has failed, or has to wait."""
+        bound, others = min(self.inflated_bytes_max, MESSAGE_BYTES_MAX), call.held - len(data)
+        is_lowered = bound < MESSAGE_BYTES_MAX
+        room = max(HELD_BYTES_MAX - self._held + len(data), SMALL_BYTES - others)
+        room = min(room, INFLATED_MESSAGES * bound - self._inflated, bound - others if is_lowered else bound)
+        room = max(room, 0)
+        try:
+            message = inflate(data, room)
+        except Damaged as error:
+            wasted = min(room, RATIO_MAX * len(data))  # The damage may be at the very end.
+            self._inflated += wasted
+            self._spend(1 + wasted // FRAME_BYTES_MAX)
+            self._refuse(call, Status.INTERNAL, f"grpc: failed to decompress the message: {error}", events)
+            return None
+        self._inflated += len(message)
+        if len(message) <= room:
+            self._hold(call, len(message) - len(data))
+            return message
+        if is_lowered:
+            self._deferred[call] = bound + 1
+            self._hold(call, bound + 1)
+            return None
+        self._spend(1 + room // FRAME_BYTES_MAX)
+        text = f"grpc: received message after decompression larger than max {MESSAGE_BYTES_MAX}"
+        self._refuse(call, Status.RESOURCE_EXHAUSTED, text if room == bound else self._overloaded, events)
+        return None
+
+    def _hold(self, call: Call, size: int) -> None:
+        call.held += size
+        self._held += size
 
     def taken(self, call: Call, message: bytes) -> None:
         """The service has taken a message of a call that goes on, so its client may send more."""
@@ -773,6 +863,8 @@ class Connection:
             self._stuck.pop(call.stream, None)
         if self._queued_large:
             self._queued_large.pop(call.stream, None)
+        if self._deferred:
+            self._deferred.pop(call, None)
         if call.large_bytes:
             self._let_next(call)
 
@@ -936,3 +1028,5 @@ class Connection:
             self._put(frame(HEADERS, END_HEADERS | END_STREAM, stream, block))
         if not call.has_ended:
             self._reset(stream, NO_ERROR)  # The client need not send the rest.
+            # Its last frame may be on its way. That is no misuse, however many calls end like this.
+            self._chores = min(self._chores + 1, CHORES_MAX)

@@ -16,6 +16,7 @@ _OF_CONNECTIONS: Final = frozenset({
 _UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _DIGITS_MAX: Final = 8
 _GRPC: Final = b"application/grpc"
+_BEARER: Final = b"bearer "
 PLAIN_PREFIX: Final = b"grpc-metadata-"
 """What the names of metadata begin with in a plain request of HTTP."""
 
@@ -77,7 +78,10 @@ def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
                 authorization = authorization or value
             elif key == b"hasleader":
                 needs_leader = value == b"true"
-    return (token or authorization).decode("latin-1").removeprefix("Bearer "), needs_leader
+    given = token or authorization
+    if given[: len(_BEARER)].lower() == _BEARER:  # RFC 9110, 11.1: a scheme is case-insensitive.
+        given = given[len(_BEARER) :].lstrip(b" ")
+    return given.decode("latin-1"), needs_leader
 
 
 def _check(headers: list[Field]) -> bytes:

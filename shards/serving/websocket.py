@@ -10,7 +10,7 @@ from wsproto.events import CloseConnection, Message, Ping
 from wsproto.utilities import generate_accept_token
 
 _PROTOCOL: Final = b"sec-websocket-protocol"
-_BEARER: Final = b"Bearer"
+_BEARER: Final = b"bearer"
 _WHOLE_TEXT: Final = b"\x81"
 _NORMAL: Final = 1000
 
@@ -23,7 +23,7 @@ def wants_socket(headers: dict[bytes, bytes]) -> bool:
 def token_of(headers: dict[bytes, bytes]) -> bytes:
     """The token in the subprotocols ``Bearer, TOKEN``; empty if there is none. Browsers can set no header."""
     first, _, token = headers.get(_PROTOCOL, b"").partition(b",")
-    return token.strip() if first.strip() == _BEARER else b""
+    return token.strip() if first.strip().lower() == _BEARER else b""
 
 
 def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
@@ -35,8 +35,9 @@ def accept(headers: dict[bytes, bytes]) -> list[tuple[bytes, bytes]] | None:
         (b"Upgrade", b"websocket"), (b"Connection", b"Upgrade"),
         (b"Sec-WebSocket-Accept", generate_accept_token(key)),
     ]
-    if headers.get(_PROTOCOL, b"").startswith(_BEARER):
-        answer.append((b"Sec-WebSocket-Protocol", _BEARER))
+    scheme = headers.get(_PROTOCOL, b"")[: len(_BEARER)]
+    if scheme.lower() == _BEARER:  # A browser accepts only its own spelling.
+        answer.append((b"Sec-WebSocket-Protocol", scheme))
     return answer
 
 

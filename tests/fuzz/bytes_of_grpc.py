@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 from typing import Final
 
 import hpack
@@ -33,6 +34,7 @@ _ENCODER: Final = hpack.Encoder()
 _FIRST: Final = _ENCODER.encode(_FIELDS)
 _LATER: Final = _ENCODER.encode(_FIELDS)
 _MESSAGE: Final = b"\0\0\0\0\5hello"
+_ZIPPED: Final = gzip.compress(b"hello" * 50, mtime=0)
 
 
 @target("grpc-headers", "header blocks of clients of gRPC", (_FIRST, _FIRST + _LATER, b"\x3f\x45" + _FIRST))
@@ -60,6 +62,8 @@ def grpc_headers(data: bytes) -> None:
         + frame(WINDOW_UPDATE, 0, 1, b"\0\0\0\7") + frame(RST_STREAM, 0, 1, bytes(4)),
         frame(SETTINGS, ACK, 0, b"") + frame(PING, 0, 0, bytes(8)) + frame(HEADERS, 0, 1, _FIRST[:9])
         + frame(9, END_HEADERS, 1, _FIRST[9:]),
+        frame(HEADERS, END_HEADERS, 1, hpack.Encoder().encode([*_FIELDS, (b"grpc-encoding", b"gzip")]))
+        + frame(DATA, END_STREAM, 1, b"\1" + len(_ZIPPED).to_bytes(4, "big") + _ZIPPED + _MESSAGE),
     ),
 )
 def grpc(data: bytes) -> None:

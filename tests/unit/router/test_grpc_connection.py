@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import struct
 from random import Random
 
@@ -22,6 +23,7 @@ from quorate.router.grpc.connection import (
     GOAWAY,
     HEADERS,
     HELD_BYTES_MAX,
+    INFLATED_MESSAGES,
     LARGE_BYTES_MAX,
     MESSAGE_BYTES_MAX,
     PADDED,
@@ -51,6 +53,7 @@ from tests.helpers.grpcclient import GrpcClient, Reply, prefixed
 
 LARGE_MAX = LARGE_BYTES_MAX // MESSAGE_BYTES_MAX
 PATH = "/etcdserverpb.KV/Put"
+GZIP = (b"grpc-encoding", b"gzip")
 REQUEST = [
     (b":method", b"POST"), (b":scheme", b"http"), (b":path", PATH.encode()),
     (b"content-type", b"application/grpc"), (b"te", b"trailers"),
@@ -216,14 +219,53 @@ def test_an_answer_before_the_client_has_sent_all_ends_the_call() -> None:
     assert (reply.messages, reply.status, reply.reset) == ([b"enough"], 0, 0)
 
 
-def test_a_client_that_compresses_learns_that_it_may_not() -> None:
+@pytest.mark.parametrize(
+    "late",
+    [
+        frame(DATA, END_STREAM, 1, b""), frame(DATA, 0, 1, b"more"),
+        frame(HEADERS, END_HEADERS | END_STREAM, 1, b""),
+    ],
+    ids=["the end", "data", "trailers"],
+)
+@pytest.mark.parametrize("how", ["answered", "failed", "cancelled"])
+def test_frames_that_follow_the_end_of_a_stream_are_discarded(late: bytes, how: str) -> None:
+    server = greeted()
+    server.take(asked(1, flags=0))
+    connection, call = server.connection, server.calls[1]
+    if how == "cancelled":
+        connection.cancel(call)
+    else:
+        connection.fail(call, Status.OK if how == "answered" else Status.ABORTED, "")
+    assert [kind for kind, *_ in frames(sent(connection))].count(RST_STREAM) == 1
+    server.take(late + asked(3))
+    assert (sent(connection), server.received[3]) == (b"", [b"hi"])
+
+
+def test_any_number_of_calls_may_be_answered_before_their_clients_end_them() -> None:
+    server = greeted()
+    headers = block()
+    for stream in range(1, 2 * CHORES_MAX + 10, 2):
+        server.take(frame(HEADERS, END_HEADERS, stream, headers) + frame(DATA, 0, stream, prefixed(b"")))
+        server.connection.end(server.calls.pop(stream))
+        server.take(frame(DATA, END_STREAM, stream, b""))
+
+
+@pytest.mark.parametrize("name", [b"authorization", b"token"])
+@pytest.mark.parametrize("scheme", [b"", b"Bearer ", b"bearer ", b"BEARER  "])
+def test_the_scheme_before_a_token_has_any_letter_case(name: bytes, scheme: bytes) -> None:
+    server = greeted()
+    server.take(frame(HEADERS, END_HEADERS | END_STREAM, 1, block((name, scheme + b"Secret"))))
+    assert server.calls[1].request.token == "Secret"
+
+
+def test_a_client_with_an_unknown_compression_learns_which_are_known() -> None:
     client, server = GrpcClient(), Server()
-    stream = client.begin(PATH, [(b"grpc-encoding", b"gzip")])
+    stream = client.begin(PATH, [(b"grpc-encoding", b"snappy")])
     client.send_raw(stream, prefixed(b"x", is_compressed=True), is_end=True)
     exchange(client, server)
     reply = client.replies[stream]
-    assert (reply.status, reply.headers[b"grpc-accept-encoding"]) == (Status.UNIMPLEMENTED, b"identity")
-    assert "gzip" in reply.text
+    assert (reply.status, reply.headers[b"grpc-accept-encoding"]) == (Status.UNIMPLEMENTED, b"identity,gzip")
+    assert "snappy" in reply.text
 
 
 def test_a_cancelled_call_is_reported_and_gets_no_answer() -> None:
@@ -295,11 +337,12 @@ def test_other_protocols_are_told_apart_before_anything_is_sent() -> None:
     ("sending", "status"),
     [
         ((MESSAGE_BYTES_MAX + 1).to_bytes(5, "big"), Status.RESOURCE_EXHAUSTED),
-        (prefixed(b"x", is_compressed=True), Status.UNIMPLEMENTED),
+        (prefixed(b"x", is_compressed=True), Status.INTERNAL),
+        (b"\2\0\0\0\0", Status.INTERNAL),
         (prefixed(b"message")[:-1], Status.INTERNAL),
         (b"\0\0", Status.INTERNAL),
     ],
-    ids=["too large", "compressed", "cut off", "cut off early"],
+    ids=["too large", "compressed without an encoding", "unknown flag", "cut off", "cut off early"],
 )
 def test_a_wrong_message_fails_its_call_alone(sending: bytes, status: int) -> None:
     client, server = GrpcClient(), Server()
@@ -370,6 +413,94 @@ def test_a_body_has_the_length_that_was_announced() -> None:
 )
 def test_a_broken_rule_of_the_connection_ends_it_with_the_reason(data: bytes, code: int) -> None:
     assert break_it(greeted(), data) == code
+
+
+# --- Compression --------------------------------------------------------------------------------------------
+
+
+def zipped(message: bytes) -> bytes:
+    return prefixed(gzip.compress(message), is_compressed=True)
+
+
+def asked_zipped(stream: int, data: bytes, flags: int = END_STREAM) -> bytes:
+    return frame(HEADERS, END_HEADERS, stream, block(GZIP)) + frame(DATA, flags, stream, data)
+
+
+def test_a_stream_carries_any_number_of_compressed_and_plain_messages() -> None:
+    client, server = GrpcClient(), Server()
+    stream = client.begin(PATH, [GZIP])
+    random = Random(1)
+    messages = [b"", bytes(MESSAGE_BYTES_MAX), random.randbytes(200_000), *[b"x"] * 5000, bytes(70_000)]
+    client.send_raw(stream, b"".join(zipped(one) + prefixed(b"plain") for one in messages))
+    client.send_raw(stream, prefixed(gzip.compress(b"two ") + gzip.compress(b"members"), is_compressed=True))
+    exchange(client, server)
+    mixed = [part for one in messages for part in (one, b"plain")]
+    assert server.received[stream] == [*mixed, b"two members"]
+    assert server.calls[stream].held == 0
+
+
+@pytest.mark.parametrize(
+    ("data", "status"),
+    [
+        (gzip.compress(bytes(MESSAGE_BYTES_MAX + 1)), Status.RESOURCE_EXHAUSTED),
+        (gzip.compress(bytes(MESSAGE_BYTES_MAX)) + gzip.compress(b"x"), Status.RESOURCE_EXHAUSTED),
+        (gzip.compress(b"message")[:-1], Status.INTERNAL),
+        (gzip.compress(b"message")[:-8] + bytes(8), Status.INTERNAL),
+        (gzip.compress(b"message") + b"more", Status.INTERNAL),
+        (gzip.compress(b"") * 100, Status.INTERNAL),
+        (b"", Status.INTERNAL),
+    ],
+    ids=["too large", "too large together", "cut off", "wrong checksum", "followed", "many members", "empty"],
+)
+def test_a_wrong_compressed_message_fails_its_call_alone(data: bytes, status: int) -> None:
+    client, server = GrpcClient(), Server()
+    wrong = client.begin(PATH, [GZIP])
+    client.send_raw(wrong, prefixed(data, is_compressed=True), is_end=True)
+    other = client.call(PATH, b"right")
+    exchange(client, server)
+    assert (client.replies[wrong].status, server.received) == (status, {other: [b"right"]})
+
+
+def test_inflated_bytes_count_as_held_by_the_call_and_the_connection() -> None:
+    server, data = greeted(), zipped(bytes(MESSAGE_BYTES_MAX - 5))
+    held = [
+        call.held for stream in range(1, 2 * INFLATED_MESSAGES + 4, 2)
+        for call, message, _ in server.connection.receive(asked_zipped(stream, data), 100.0) if message
+    ]
+    assert held == [MESSAGE_BYTES_MAX] * (HELD_BYTES_MAX // MESSAGE_BYTES_MAX)
+
+
+def test_calls_that_are_cancelled_at_once_inflate_no_more_than_others() -> None:
+    data = zipped(bytes(MESSAGE_BYTES_MAX))
+    streams = range(1, 2 * INFLATED_MESSAGES + 20, 2)
+    burst = b"".join(asked_zipped(one, data) + frame(RST_STREAM, 0, one, bytes(4)) for one in streams)
+    events = greeted().connection.receive(burst, 100.0)
+    assert sum(len(message or b"") for _, message, _ in events) == HELD_BYTES_MAX
+
+
+def test_a_lowered_bound_lets_larger_messages_wait_until_it_is_restored() -> None:
+    connection = greeted().connection
+    connection.inflated_bytes_max = 4096
+    burst = asked_zipped(1, zipped(bytes(100_000))) + asked_zipped(3, zipped(bytes(3000)) * 2, 0)
+    burst += frame(DATA, END_STREAM, 3, prefixed(b"last")) + asked_zipped(5, zipped(bytes(5000)))
+    events = connection.receive(burst, 100.0)
+    assert [(call.stream, message) for call, message, _ in events] == [(3, bytes(3000))]
+    first, second, refused = connection.under_way()
+    assert min(first.held, second.held, refused.held) > 4096 and not connection.resume()
+    connection.fail(refused, Status.UNAUTHENTICATED, "")
+    connection.inflated_bytes_max = MESSAGE_BYTES_MAX
+    assert connection.resume() == [
+        (first, bytes(100_000), True), (second, bytes(3000), False), (second, b"last", True)
+    ]
+    assert first.held == 100_005
+
+
+def test_a_lowered_bound_also_limits_many_small_messages() -> None:
+    connection = greeted().connection
+    connection.inflated_bytes_max = 4096
+    data = zipped(bytes(4000))
+    events = connection.receive(b"".join(asked_zipped(one, data) for one in range(1, 1000, 2)), 100.0)
+    assert 0 < sum(len(message or b"") for _, message, _ in events) <= INFLATED_MESSAGES * 4096
 
 
 # --- Limits -------------------------------------------------------------------------------------------------

@@ -238,10 +238,11 @@ async def test_requests_that_are_sent_ahead_are_answered_in_their_order(polled: 
         assert bodies == [b'{"kvs":[{"key":"YQ=="}]}', b'{"etcdserver":"3"}'] * 10 + [b""]
 
 
-async def test_a_socket_takes_a_token_as_subprotocol_and_answers_pings_and_the_end() -> None:
+@pytest.mark.parametrize("scheme", ["Bearer", "bEARER"])
+async def test_a_socket_takes_a_token_as_subprotocol_and_answers_pings_and_the_end(scheme: str) -> None:
     async with serving_keys() as (stage, keys):
         client = Socket(await stage.connect())
-        assert await client.begin("/v3/watch", [], "Bearer", "secret") == "Bearer"
+        assert await client.begin("/v3/watch", [], scheme, "secret") == scheme
         await client.tell(events.BytesMessage(watch(b"a")[:9], message_finished=False))
         await client.tell(events.Ping(b"there?"))
         assert await client.event() == events.Pong(b"there?")
