@@ -1,13 +1,19 @@
 """Tokens, which identify the user of a client, and where a client finds its own.
 
-A token is ``quorate_ID_SECRET``. The cluster knows the id, and a hash of the secret.
+A token is ``quorate_ID_SECRET``. The cluster knows the id, and an argon2id hash of the secret.
+
+The secret has 160 random bits, so a slow hash protects it no better than a fast one. But a slow hash lets any
+caller who knows the id spend a node's time. So the hash's salt is a fingerprint of the secret, and nodes
+compare only that. The hash keeps its form because nodes of older releases must check the same token.
 """
 
 from __future__ import annotations
 
 import os
 import re
+from base64 import b64decode
 from collections.abc import Iterable
+from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
@@ -25,6 +31,9 @@ PLAINTEXT: Final = "QUORATE_PLAINTEXT_TOKEN"
 """The one that permits sending a token without TLS to another computer."""
 TOKEN_BYTES_MAX: Final = 200
 HEAD: Final = "quorate"
+_MARK: Final = b"sha"
+_MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
+"""A fingerprint in a hash: the mark and 30 bytes, in base64. Older releases drew salts of 16 bytes."""
 _SECRET: Final = re.compile(r"(quorate_[a-km-np-z2-9]{12}_)[a-km-np-z2-9]{4,}")
 """A token as ``quorate token create`` makes it, whole or cut off."""
 _PASSWORD: Final = re.compile(
@@ -48,6 +57,17 @@ def split_token(token: str) -> tuple[str, str]:
     head, _, rest = token.partition("_")
     id, _, secret = rest.partition("_")
     return (id, secret) if head == HEAD and id and secret else ("", "")
+
+
+def fingerprint_of(secret: str) -> bytes:
+    """A fast hash of a token's secret, which serves as the salt of the slow one."""
+    return _MARK + sha256(secret.encode()).digest()[:30]
+
+
+def fingerprint_in(stored: str) -> bytes:
+    """The fingerprint in a stored hash; empty if its salt is none."""
+    found = _MARKED_SALT.search(stored)
+    return b"" if found is None else b64decode(found.group().strip("$"))
 
 
 class TokenSource:

@@ -6,7 +6,7 @@ import secrets
 import time
 from typing import Final
 
-from quorate.router.tokens import HEAD, split_token
+from quorate.router.tokens import HEAD, fingerprint_of, split_token
 from quorate.shards.system.access import Token
 
 _LETTERS: Final = "abcdefghijkmnpqrstuvwxyz23456789"
@@ -16,7 +16,7 @@ _SECRET_LENGTH: Final = 32
 """160 bits."""
 _MEMORY_KIB: Final = 19 * 1024
 _ROUNDS: Final = 2
-"""About 20 ms of work for a node. Nobody can guess the secret anyway."""
+"""About 20 ms of work for a node of an older release. The secret is too long to guess anyway."""
 
 
 def new_token(user: str, note: str = "") -> tuple[str, Token]:
@@ -26,5 +26,6 @@ def new_token(user: str, note: str = "") -> tuple[str, Token]:
     letters = [secrets.choice(_LETTERS) for _ in range(_ID_LENGTH + _SECRET_LENGTH)]
     text = f"{HEAD}_{''.join(letters[:_ID_LENGTH])}_{''.join(letters[_ID_LENGTH:])}"
     id, secret = split_token(text)
-    hashed = PasswordHasher(time_cost=_ROUNDS, memory_cost=_MEMORY_KIB, parallelism=1).hash(secret)
+    hasher = PasswordHasher(time_cost=_ROUNDS, memory_cost=_MEMORY_KIB, parallelism=1)
+    hashed = hasher.hash(secret, salt=fingerprint_of(secret))
     return text, Token(id, user, hashed, int(time.time()), note)

@@ -26,7 +26,7 @@ from quorate.shards.access.audit import Audit, Caller, Outcome
 from quorate.shards.access.control import NO_TOKEN, TOKEN_ENDED, no_user
 from quorate.shards.api.dialect import dialect
 from quorate.shards.api.errors import Unauthenticated, described, failure
-from quorate.shards.api.service import OPEN, SESSIONS_MAX, Service
+from quorate.shards.api.service import SESSIONS_MAX, Service
 from quorate.shards.engine.engine import Engine
 from quorate.shards.monitoring.measured import GrpcCounts
 from quorate.shards.process.authenticator import Authenticator
@@ -66,7 +66,8 @@ class GrpcPort:
         # A session has up to two connections to the node's own port, which must keep room for others.
         self._service: Final = Service(self, max(1, min(SESSIONS_MAX, limits.all // 3)))
         self.port: Final = Port(
-            dialect(self._doubt), self._service.unary, {**self._service.streaming, OPEN: self._open},
+            dialect(self._doubt), self._service.unary,
+            {path: partial(self._stream, path) for path in self._service.streaming},
             credentials=credentials, poller=poller, connections_max=limits.all,
             per_address_max=limits.per_address, per_user_max=limits.per_user,
         )
@@ -113,13 +114,13 @@ class GrpcPort:
 
     def _doubt(self, peer: Peer) -> str:
         found = self._known(peer)
-        return found if isinstance(found, str) and not self._authenticator.knows(peer.token) else ""
+        return found if isinstance(found, str) and not self._authenticator.is_slow(peer.token) else ""
 
     async def identify(self, peer: Peer) -> _Login:
         """Raises Unauthenticated, or Unavailable if the node may not know the present users."""
         found = self._known(peer)
         if isinstance(found, str) or (not found.token and self._authenticator.knows(peer.token)):
-            await self._authenticator.check(peer.token)
+            await self._authenticator.check(peer.token, peer.caller.address)
             found = self._known(peer)
         if isinstance(found, str):
             if trouble := self.trouble():
@@ -131,11 +132,12 @@ class GrpcPort:
             return _Login(found, peer.token if found.token else "")
         return _Login(found, on_behalf_of(found))
 
-    async def _open(self, exchange: Exchange) -> None:
-        """The stream of a session ends when its caller's token or user does. That releases nothing."""
+    async def _stream(self, path: bytes, exchange: Exchange) -> None:
+        """A stream ends when its caller's token or user does. That releases nothing."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._follow_login, exchange.peer)
-            await self._service.streaming[OPEN](exchange)
+            if path.startswith(b"/quorate."):
+                nursery.start_soon(self._follow_login, exchange.peer)
+            await self._service.streaming[path](exchange)
             nursery.cancel_scope.cancel()
 
     async def _follow_login(self, peer: Peer) -> None:

@@ -498,7 +498,7 @@ class ClientServer:
                 self._close(client)
             return
         if authenticator.knows(hello.token):
-            await authenticator.check(hello.token)
+            await authenticator.check(hello.token, client.caller.address)
         if client.connection in self._open and self._take(client, b"", hello):
             self._receive(client)
 
@@ -550,7 +550,9 @@ class ClientServer:
         control is on or the client has no certificate either."""
         if text.startswith(ON_BEHALF):
             caller, text = narrowed(caller, text), ""
-        if caller.token:  # A port for gRPC has checked it, and the engine looks whether it is still valid.
+        if caller.token:  # Another port has checked the secret. The engine checks that it is not revoked.
+            if authenticator.has_expired(caller.token):
+                raise _Denied(f"the token {TOKEN_ENDED}")
             return caller
         access, token = authenticator.access(), authenticator.recall(text) if text else None
         if token is not None:

@@ -71,6 +71,9 @@ class Tasks(Protocol):
     def wait_for_reader(self, link: Link) -> None:
         """Starts a task that calls :meth:`Link.push` again whenever the client has read what was sent."""
 
+    def weigh(self, link: Link) -> None:
+        """Counts what the node keeps for an unauthenticated client. May close its connection."""
+
     def finished(self, link: Link) -> None:
         """The connection has nothing more to do."""
 
@@ -263,6 +266,8 @@ class Link:
 
     def flush(self) -> None:
         """Sends what was answered, soon, together with other answers of the moment."""
+        if self.is_stranger:
+            self._tasks.weigh(self)
         if not self._is_sending:
             self._is_sending = True
             self._tasks.send_soon(self)

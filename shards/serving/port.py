@@ -51,6 +51,8 @@ LEAVE_S: Final = 1.0
 LATE: Final = "the time that the client gave is over"
 STRANGERS_MAX: Final = 64
 """So many connections of strangers may stay for longer than a greeting takes."""
+STRANGERS_BYTES_MAX: Final = 16 << 20
+"""The unread answers of all of them."""
 SILENT_CALLS_MAX: Final = 64
 """And so many calls of a connection for which no request has come, if the dialect screens its callers."""
 Plain = Callable[[Link, Call, Lanes], Callable[[], Awaitable[None]]]
@@ -104,6 +106,8 @@ class Port:
         self._unread_s: Final = unread_s
         self.refused: Final = RefusedClients()
         self._open: Final[dict[Link, _Client]] = {}
+        self._unread: Final[dict[Link, int]] = {}
+        """The bytes that unauthenticated clients have left unread, oldest first."""
         self._securing = 0
         """Connections in their TLS handshake."""
         self._next = 0
@@ -336,6 +340,16 @@ class Port:
         if link in self._open:
             self._receive(link)
 
+    def weigh(self, link: Link) -> None:
+        """Closes the oldest unauthenticated connections while they have too much unread."""
+        if link in self._open:
+            self._unread[link] = link.connection.queued_bytes + link.wire.queued_bytes
+        while sum(self._unread.values()) > STRANGERS_BYTES_MAX:
+            oldest = next(iter(self._unread))
+            del self._unread[oldest]
+            if oldest.is_stranger:
+                self._close(oldest)
+
     def finished(self, link: Link) -> None:
         """The connection has nothing more to do."""
         self._close(link)
@@ -450,6 +464,7 @@ class Port:
         client = self._open.pop(link, None)
         if client is None:
             return
+        self._unread.pop(link, None)
         link.abandon()
         link.wire.close()
         self._addresses.release(client.address)

@@ -259,6 +259,7 @@ async def test_a_token_is_checked_once_although_many_clients_show_it_together(
 ) -> None:
     """They do when their old token is revoked. Each check takes a while."""
     text, token = new_token("alice")
+    token = token._replace(hash=PasswordHasher(1, 8, 1).hash(text.split("_")[2]))  # As older releases do.
     access = NO_ACCESS._replace(tokens={token.id: token})
     authenticator, checked, verify = Authenticator(lambda: access), [], PasswordHasher.verify
 
