@@ -13,9 +13,10 @@ from quorate.primitives.handles.handle import LINEARIZABLE, SEQUENTIAL
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import WatchPort
 from quorate.primitives.types.etcd.handle_counts import Counts
-from quorate.primitives.types.etcd.handle_moments import completed
+from quorate.primitives.types.etcd.handle_moments import completed, read_whole
 from quorate.primitives.types.etcd.handle_reading import Pages, Reading, ask, until_whole
 from quorate.primitives.types.etcd.handle_sending import PASSING, PAUSE_S, PAUSE_S_MAX, Sender
+from quorate.primitives.types.etcd.handle_sorting import SortedRange, unsorted
 from quorate.primitives.types.etcd.machine import EtcdMachine, QueryOp
 from quorate.primitives.types.etcd.wire import (
     EtcdEntry,
@@ -120,7 +121,7 @@ class KeySpace:
         sender = Sender(self._command, begin, query=partial(self._query, is_local=is_local), is_wide=True)
 
         async def run(reading: Reading) -> tuple[int, EtcdOutcome]:
-            sent = await sender.send(transaction)
+            sent = await sender.send(unsorted(transaction))
             return sent.revision, await completed(transaction, sent, lambda: reading)
 
         # Only a transaction that has changed nothing begins again.
@@ -141,6 +142,11 @@ class KeySpace:
             return Found(*await _told(reading.range(asked, is_kept=True)))
         begin = partial(self._reading, is_local=is_local)
         return Found(*await _told(until_whole(begin, lambda reading: reading.range(asked))))
+
+    async def sorted(self, wanted: SortedRange, *, is_local: bool = False) -> Found:
+        """Like :meth:`range`. The caller sorts and cuts the entries: they may be a few more than it wants."""
+        begin = partial(self._reading, is_local=is_local)
+        return Found(*await _told(until_whole(begin, lambda reading: read_whole(reading, wanted))))
 
     async def scan(
         self, asked: EtcdRange, take: Callable[[tuple[EtcdEntry, ...]], object], *, is_local: bool = False,

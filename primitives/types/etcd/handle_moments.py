@@ -13,8 +13,9 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, OutcomeUnknown, QuorateError
-from quorate.primitives.types.etcd.handle_reading import Pages, Reading
+from quorate.primitives.types.etcd.handle_reading import Pages, Reading, Take
 from quorate.primitives.types.etcd.handle_sending import Sent
+from quorate.primitives.types.etcd.handle_sorting import SortedRange, read_sorted
 from quorate.primitives.types.etcd.machine_entries import entry_passes, is_within
 from quorate.primitives.types.etcd.wire import (
     MANY,
@@ -47,7 +48,20 @@ async def completed(transaction: EtcdTransaction, sent: Sent, reading: Callable[
         raise OutcomeUnknown(text) from error
 
 
+async def read_whole(reading: Reading, wanted: SortedRange) -> tuple[int, EtcdPage]:
+    """Like ``Reading.range``, for a sorted range outside a transaction. A range that fits into one page stays
+    in the order of its keys."""
+    pages = Pages(reading, wanted.asked)
+    page = await pages.next()
+    if not _is_whole(wanted, page):
+        moments = _Moments(reading, Sent(pages.revision, EtcdOutcome(True, ()), False), pages.revision)
+        page = await moments.sorted(wanted)
+    return pages.present, page
+
+
 def _is_whole(step: Any, result: Any) -> bool:
+    if isinstance(step, SortedRange):
+        return _is_whole(step.asked, result)
     if isinstance(result, EtcdOutcome):
         return all(map(_is_whole, step.then if result.held else step.otherwise, result.results))
     if isinstance(result, EtcdPage):
@@ -80,6 +94,8 @@ class _Moments:
         is_whole = not self._is_bare and _is_whole(step, result)
         if isinstance(step, EtcdRange):
             return result if is_whole else await self._read(step)
+        if isinstance(step, SortedRange):
+            return result if is_whole else await self.sorted(step)
         wants_previous = step.flags & EtcdFlag.PREVIOUS
         if isinstance(step, EtcdPut):
             if wants_previous and not is_whole:
@@ -93,12 +109,20 @@ class _Moments:
         self._changes.append(step)
         return result
 
-    async def _read(self, asked: EtcdRange) -> EtcdPage:
-        """Reads a range as it is after the steps so far."""
+    async def sorted(self, wanted: SortedRange) -> EtcdPage:
+        """Reads a sorted range as it is after the steps so far."""
+        return await read_sorted(wanted, self._reading, self._read, self._read)
+
+    async def _read(self, asked: EtcdRange, take: Take | None = None) -> EtcdPage:
+        """Reads a range as it is after the steps so far. With ``take``, that gets the entries instead, and
+        the result says nothing."""
         changes = [] if asked.revision else [step for step in self._changes if _touches(step, asked)]
         if not changes:
             at = asked._replace(revision=asked.revision or self._before)
-            return (await self._reading.range(at, is_kept=True))[1]
+            if take is None:
+                return (await self._reading.range(at, is_kept=True))[1]
+            await self._reading.scan(at, take)
+            return EtcdPage((), 0, False, b"")
         is_reversed, lists = bool(asked.flags & EtcdFlag.REVERSE), not asked.flags & EtcdFlag.COUNT_ONLY
         has_values = lists and not asked.flags & EtcdFlag.KEYS_ONLY
         flags = EtcdFlag.UNCOUNTED | is_reversed * EtcdFlag.REVERSE | (not has_values) * EtcdFlag.KEYS_ONLY
@@ -106,7 +130,7 @@ class _Moments:
         pages = Pages(self._reading, before, is_kept=True)
         new = sorted({step.key for step in changes if isinstance(step, EtcdPut)}, reverse=not is_reversed)
         entries: list[EtcdEntry] = []
-        total, has_more = 0, False
+        total, listed, has_more = 0, 0, False
         while not pages.is_done:
             page = await pages.next()
             found: dict[bytes, EtcdEntry | None] = {entry.key: entry for entry in page.entries}
@@ -118,11 +142,15 @@ class _Moments:
             if not lists or has_more:
                 continue
             shown = [entry for entry in (there[::-1] if is_reversed else there) if entry_passes(asked, entry)]
-            if 0 < asked.limit < len(entries) + len(shown):
-                shown, has_more = shown[: asked.limit - len(entries)], True
-            self._reading.pile_up(shown)
-            entries += shown
-        return EtcdPage(tuple(entries), total, True, entries[-1].key if has_more else b"")
+            if 0 < asked.limit < listed + len(shown):
+                shown, has_more = shown[: asked.limit - listed], True
+            listed += len(shown)
+            if take is None:
+                self._reading.pile_up(shown)
+                entries += shown
+            else:
+                take(shown)
+        return EtcdPage(tuple(entries), total, True, entries[-1].key if has_more and entries else b"")
 
     def _changed(
         self, found: dict[bytes, EtcdEntry | None], changes: list[EtcdPut | EtcdDelete], *, has_values: bool

@@ -38,6 +38,8 @@ Query = Callable[[int, list[Any], bytes], Awaitable[Answer | None]]
 """Asks a key space: operation, arguments and body. None: there is no key space."""
 Command = Callable[[int, list[Any], bytes], Awaitable[Answer]]
 """The same for a command."""
+Take = Callable[[Sequence[EtcdEntry]], object]
+"""Gets the entries of a range, page by page."""
 
 PAGE_ENTRIES: Final = 2000
 """The most entries that one query returns, so that the node soon turns to other work."""
@@ -132,9 +134,23 @@ class Reading:
     def pile_up(self, entries: Sequence[EtcdEntry]) -> None:
         """Counts entries that stay in memory until the read ends."""
         if self._bytes_max:
-            self._bytes += sum([len(entry.key) + len(entry.value) + ENTRY_BYTES for entry in entries])
-            if self._bytes > self._bytes_max:
-                raise TooLarge(f"an answer of more than {self._bytes_max} bytes: read it with a limit")
+            self.pile_bytes(sum([len(entry.key) + len(entry.value) + ENTRY_BYTES for entry in entries]))
+
+    def pile_bytes(self, size: int) -> None:
+        """The same for a number of bytes."""
+        self.check_room(size)
+        self._bytes += size
+
+    def check_room(self, size: int) -> None:
+        """Raises TooLarge unless the answer can have so many more bytes."""
+        if 0 < self._bytes_max < self._bytes + size:
+            raise TooLarge(f"an answer of more than {self._bytes_max} bytes: read it with a limit")
+
+    async def scan(self, asked: EtcdRange, take: Take) -> None:
+        """Passes the entries of a range to ``take``, and keeps none. Its revision may be compacted."""
+        pages = Pages(self, asked._replace(flags=asked.flags | EtcdFlag.UNCOUNTED), is_kept=True)
+        while not pages.is_done:
+            take((await pages.next()).entries)
 
     async def range(self, asked: EtcdRange, *, is_kept: bool = False) -> tuple[int, EtcdPage]:
         """Returns the present revision and all that was asked for. Something follows the page only if the

@@ -102,15 +102,16 @@ class Cluster:
         revision = request.revision or state.revision
         if revision > state.revision:
             raise refusal(Refusal.FUTURE)
-        value = crc32(revision.to_bytes(8, "big"))
+        value = crc32(max(0, revision).to_bytes(8, "big"))
 
         def add(entries: tuple[EtcdEntry, ...]) -> None:
             nonlocal value
             value = crc32(b"".join(map(encode_entry, entries)), value)
 
-        everything = EtcdRange(b"\x00", b"\x00", revision)
-        await space.scan(everything, add, is_local=is_local, is_kept=not request.revision)
-        return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest}
+        if revision > 0:  # As in etcd, a negative revision has no keys.
+            everything = EtcdRange(b"\x00", b"\x00", revision)
+            await space.scan(everything, add, is_local=is_local, is_kept=not request.revision)
+        return {"header": space.header(state.revision), "hash": value, "compact_revision": state.oldest or -1}
 
     async def hash_of_all(self, space: KeySpace, request: Message) -> Fields:
         """``Hash``"""

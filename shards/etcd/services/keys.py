@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from quorate.primitives.types.etcd.handle_sorting import SortedRange
 from quorate.primitives.types.etcd.machine import Op
-from quorate.primitives.types.etcd.wire import EtcdTransaction, Refusal
+from quorate.primitives.types.etcd.wire import EtcdOutcome, EtcdTransaction, Refusal
 from quorate.primitives.wire.records import U64
 from quorate.shards.etcd.services.leases import has_lease
 from quorate.shards.etcd.space import KeySpace
@@ -13,9 +16,11 @@ from quorate.shards.etcd.wire.refusals import refusal
 from quorate.shards.etcd.wire.translation import (
     count_steps,
     delete_of,
+    has_negative_revision,
+    is_compacted,
     is_serializable,
     put_of,
-    range_of,
+    read_of,
     transaction_of,
 )
 from quorate.shards.serving.calls import Failure
@@ -25,7 +30,9 @@ async def read_range(space: KeySpace, request: Message) -> bytes:
     """``Range``"""
     if not request.key:
         raise refusal(Refusal.EMPTY_KEY)
-    found = await space.range(range_of(request), is_local=request.serializable)
+    asked = read_of(request)
+    read = space.sorted if isinstance(asked, SortedRange) else space.range
+    found = await read(asked, is_local=request.serializable)
     answer = Answer()
     return await answer.joined(await answer.range(space.header(found.revision), request, found.page))
 
@@ -52,12 +59,55 @@ async def delete_range(space: KeySpace, request: Message) -> bytes:
 async def transact(space: KeySpace, request: Message, width_max: int) -> bytes:
     """``Txn``. ``width_max`` is etcd's ``--max-txn-ops``."""
     count_steps(request, width_max)
-    revision, outcome = await space.transact(transaction_of(request), is_local=is_serializable(request))
+    if has_negative_revision(request):
+        revision, outcome = await _transact_negative(space, request)
+    else:
+        revision, outcome = await space.transact(transaction_of(request), is_local=is_serializable(request))
     answer = Answer()
     return await answer.joined(await answer.transaction(space.header(revision), revision, request, outcome))
 
 
+async def _transact_negative(space: KeySpace, request: Message) -> tuple[int, EtcdOutcome]:
+    """Runs a transaction that names a negative revision, which log entries cannot express."""
+    is_local = is_serializable(request)
+    oldest = (await space.state(is_local=is_local)).oldest
+    transaction = transaction_of(request, oldest)
+    try:
+        return await space.transact(transaction, is_local=is_local)
+    except Failure as failure:
+        if failure.text != Refusal.FUTURE:
+            raise
+    # The first range that cannot be read decides the error, so the branches that ran have to be known.
+    present, outcome = await space.transact(_only_checks(transaction), is_local=is_local)
+    for revision in _revisions_read(request, outcome):
+        if is_compacted(revision, oldest) or 0 < revision < oldest:
+            raise refusal(Refusal.COMPACTED)
+        if revision > present:
+            break
+    raise refusal(Refusal.FUTURE)
+
+
+def _only_checks(transaction: EtcdTransaction) -> EtcdTransaction:
+    then, otherwise = (
+        tuple(_only_checks(step) for step in steps if isinstance(step, EtcdTransaction))
+        for steps in (transaction.then, transaction.otherwise)
+    )
+    return EtcdTransaction(transaction.checks, then, otherwise)
+
+
+def _revisions_read(request: Message, outcome: EtcdOutcome) -> Iterator[int]:
+    """The revisions of the ranges that run, in order. ``outcome`` is that of :func:`_only_checks`."""
+    within = iter(outcome.results)
+    for operation in request.success if outcome.held else request.failure:
+        if operation.HasField("request_txn"):
+            yield from _revisions_read(operation.request_txn, next(within))
+        elif operation.HasField("request_range"):
+            yield operation.request_range.revision
+
+
 async def compact(space: KeySpace, request: Message) -> Fields:
     """``Compact``"""
-    answer = await space.command(Op.COMPACT, [max(0, request.revision)])
+    if request.revision < 0:
+        raise refusal(Refusal.COMPACTED)
+    answer = await space.command(Op.COMPACT, [request.revision])
     return {"header": space.header(U64.unpack_from(answer.result)[0])}

@@ -104,8 +104,9 @@ class Answer:
         entries: Sequence[EtcdEntry] = page.entries
         more = bool(page.after)
         if is_sorted(request):
-            more = 0 < request.limit < len(entries)
-            entries = await self._sorted(request, entries, request.limit if more else len(entries))
+            is_cut = 0 < request.limit < len(entries)
+            entries = await self._sorted(request, entries, request.limit if is_cut else len(entries))
+            more = more or is_cut
         listed = await self._listed(_SECOND, entries, values=not request.keys_only)
         numbers = _number(_THIRD_NUMBER, more) + _number(_FOURTH_NUMBER, page.total)
         return [*_field(_FIRST, [header]), *listed, numbers]

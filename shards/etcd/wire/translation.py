@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
+from quorate.primitives.types.etcd.handle_sorting import SortedRange
 from quorate.primitives.types.etcd.wire import (
     LARGE_STEPS_MAX,
     EtcdCheck,
@@ -95,6 +96,8 @@ def range_of(request: Message) -> EtcdRange:
     flags = request.keys_only * EtcdFlag.KEYS_ONLY | request.count_only * EtcdFlag.COUNT_ONLY
     if request.keys_only and request.sort_target == EtcdTarget.VALUE + 1:
         flags &= ~EtcdFlag.KEYS_ONLY  # Their values are needed for their order.
+    if request.max_mod_revision < 0 or request.max_create_revision < 0:
+        flags |= EtcdFlag.COUNT_ONLY  # No entry passes such a filter.
     if not is_sorted(request) and request.sort_order == DESCENDING:
         flags |= EtcdFlag.REVERSE
     limit = min(max(0, request.limit), _LIMIT_MAX - 1)
@@ -107,6 +110,20 @@ def range_of(request: Message) -> EtcdRange:
         _number(request.min_mod_revision), _number(request.max_mod_revision),
         _number(request.min_create_revision), _number(request.max_create_revision),
     )
+
+
+def read_of(request: Message, negative: int = 0) -> Any:
+    """The step for a ``RangeRequest``: a ``SortedRange`` if its order needs more than its answer has, else an
+    ``EtcdRange``. ``negative`` replaces a revision below 0. Raises Failure."""
+    asked = range_of(request)
+    if request.revision < 0:
+        asked = asked._replace(revision=negative)
+    if not is_sorted(request) or not asked.range_end or asked.flags & EtcdFlag.COUNT_ONLY:
+        return asked
+    target, limit = request.sort_target - 1, max(0, request.limit)
+    if (limit and not asked.limit) or (request.keys_only and target == EtcdTarget.VALUE):
+        return SortedRange(asked, target, request.sort_order == DESCENDING, limit, not request.keys_only)
+    return asked
 
 
 def _is_named(enumeration: str, number: int) -> bool:
@@ -148,19 +165,42 @@ def is_serializable(request: Message) -> bool:
     return bool(operations) and all(operation.request_range.serializable for operation in operations)
 
 
-def transaction_of(request: Message) -> EtcdTransaction:
-    """The transaction for a ``TxnRequest``. Raises Failure."""
+def has_negative_revision(request: Message) -> bool:
+    """Whether a range in a ``TxnRequest`` asks for a revision below 0."""
+    for operations in (request.success, request.failure):
+        for operation in operations:
+            if operation.HasField("request_range"):
+                if operation.request_range.revision < 0:
+                    return True
+            elif operation.HasField("request_txn") and has_negative_revision(operation.request_txn):
+                return True
+    return False
+
+
+def is_compacted(revision: int, oldest: int) -> bool:
+    """Whether etcd refuses a negative revision in a transaction. It compares the revision with that of the
+    last compaction, which is -1 before the first one. A range alone reads the present instead."""
+    return revision < (0 if oldest else -1)
+
+
+def transaction_of(request: Message, oldest: int = 0) -> EtcdTransaction:
+    """The transaction for a ``TxnRequest``. ``oldest`` is the revision of the last compaction. A range that
+    :func:`is_compacted` asks for the highest revision, so that the cluster refuses the whole transaction if
+    that step is to run. Raises Failure."""
     return EtcdTransaction(
-        tuple(map(check_of, request.compare)), tuple(map(_step_of, request.success)),
-        tuple(map(_step_of, request.failure)),
+        tuple(map(check_of, request.compare)), tuple([_step_of(one, oldest) for one in request.success]),
+        tuple([_step_of(one, oldest) for one in request.failure]),
     )
 
 
-def _step_of(operation: Message) -> Any:
-    for name, make in (
-        ("request_put", put_of), ("request_range", range_of), ("request_delete_range", delete_of),
-        ("request_txn", transaction_of),
-    ):
-        if operation.HasField(name):
-            return make(getattr(operation, name))
+def _step_of(operation: Message, oldest: int) -> Any:
+    if operation.HasField("request_put"):
+        return put_of(operation.request_put)
+    if operation.HasField("request_range"):
+        request = operation.request_range
+        return read_of(request, INT_MAX if is_compacted(request.revision, oldest) else 0)
+    if operation.HasField("request_delete_range"):
+        return delete_of(operation.request_delete_range)
+    if operation.HasField("request_txn"):
+        return transaction_of(operation.request_txn, oldest)
     raise refusal(Refusal.KEY_NOT_FOUND)  # As etcd says about an operation that is none.

@@ -1,0 +1,168 @@
+"""Reads the first entries of a range in another order than that of the keys.
+
+The cluster lists entries only by key, so the client has to see the whole range. It keeps only the best
+entries so far, so its memory follows the answer:
+
+- An order by version or revision reads no values at first, and then those of the entries that have won.
+- An order by value has to keep values that the answer may lack. If they exceed a budget, the client takes the
+  best ones that fit, and reads the range again for the next ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from heapq import heappop, heappush
+from typing import Any, Final, NamedTuple
+
+import anyio.lowlevel
+
+from quorate.primitives.types.etcd.handle_reading import ENTRY_BYTES, PAGE_ENTRIES, Reading, Take
+from quorate.primitives.types.etcd.wire import (
+    EtcdEntry,
+    EtcdFlag,
+    EtcdPage,
+    EtcdRange,
+    EtcdTarget,
+    EtcdTransaction,
+)
+
+VALUE_BYTES_MAX: Final = 64 << 20
+"""The values that one pass keeps, unless the answer has more already."""
+SINGLE_READS_MAX: Final = 64
+"""The values of so many entries are read one by one. For more, it is faster to read the range again."""
+
+Read = Callable[[EtcdRange], Awaitable[EtcdPage]]
+Scan = Callable[[EtcdRange, Take], Awaitable[object]]
+_Rank = tuple[Any, int, EtcdEntry]
+"""Greater for an entry that comes earlier. The number puts equal entries in the order of their keys."""
+
+
+class SortedRange(NamedTuple):
+    """A range of which the answer has less than the order needs. It can be a step of a transaction."""
+
+    asked: EtcdRange
+    """The entries to choose from."""
+    target: int
+    """An :class:`EtcdTarget` other than LEASE."""
+    is_descending: bool
+    limit: int
+    """The most entries in the answer; 0: all."""
+    has_values: bool
+
+
+def unsorted(transaction: EtcdTransaction) -> EtcdTransaction:
+    """The transaction as the cluster takes it, with a plain range for each sorted one."""
+    checks, then, otherwise = transaction
+    return EtcdTransaction(checks, tuple(map(_unsorted, then)), tuple(map(_unsorted, otherwise)))
+
+
+def _unsorted(step: Any) -> Any:
+    if isinstance(step, SortedRange):
+        return step.asked
+    return unsorted(step) if isinstance(step, EtcdTransaction) else step
+
+
+class _Reversed(bytes):
+    """A value that sorts in the opposite order."""
+
+    __slots__ = ()
+    __lt__, __le__, __gt__, __ge__ = bytes.__gt__, bytes.__ge__, bytes.__lt__, bytes.__le__
+
+
+class _Best:
+    """The best entries of one pass over a range."""
+
+    def __init__(
+        self, wanted: SortedRange, reading: Reading, behind: _Rank | None, count_max: int, bytes_max: int
+    ) -> None:
+        """``behind``: the last entry of the earlier passes. ``count_max`` 0: any number."""
+        self._wanted: Final = wanted
+        self._reading: Final = reading
+        self._behind: Final = behind
+        self._count_max: Final = count_max
+        self._bytes_max: Final = bytes_max
+        self._heap: Final[list[_Rank]] = []
+        self._seen = self._key_bytes = self._value_bytes = 0
+        self.dropped: _Rank | None = None
+        """The best entry that has found no room. Keeping a worse one would leave a gap."""
+
+    def _order(self, entry: EtcdEntry) -> Any:
+        target, is_descending = self._wanted.target, self._wanted.is_descending
+        if target == EtcdTarget.VALUE:
+            return entry.value if is_descending else _Reversed(entry.value)
+        if target == EtcdTarget.VERSION:
+            number = entry.version
+        else:
+            number = entry.mod_revision if target == EtcdTarget.MOD else entry.create_revision
+        return number if is_descending else -number
+
+    def take(self, entries: Sequence[EtcdEntry]) -> None:
+        """Considers the next entries. Raises TooLarge if the keys alone are too much for an answer."""
+        heap = self._heap
+        for entry in entries:
+            self._seen += 1
+            # The order has the value, or needs none.
+            rank = self._order(entry), -self._seen, entry._replace(value=b"") if entry.value else entry
+            if (self._behind and rank >= self._behind) or (self.dropped and rank < self.dropped):
+                continue
+            heappush(heap, rank)
+            self._count(rank, 1)
+            while 0 < self._count_max < len(heap) or (self._value_bytes > self._bytes_max and len(heap) > 1):
+                self.dropped = heappop(heap)
+                self._count(self.dropped, -1)
+        self._reading.check_room(self._key_bytes)
+
+    def _count(self, rank: _Rank, sign: int) -> None:
+        self._key_bytes += sign * (len(rank[2].key) + ENTRY_BYTES)
+        if self._wanted.target == EtcdTarget.VALUE:
+            self._value_bytes += sign * len(rank[0])
+
+    async def ordered(self) -> tuple[list[EtcdEntry], _Rank | None]:
+        """Gives up the entries, the best one first. Also returns the rank of the last one."""
+        heap, entries = self._heap, []
+        last = heap[0] if heap else None
+        has_values = self._wanted.has_values and self._wanted.target == EtcdTarget.VALUE
+        while heap:
+            order, _, entry = heappop(heap)
+            entries.append(entry._replace(value=bytes(order)) if has_values else entry)
+            if len(entries) % PAGE_ENTRIES == 0:
+                await anyio.lowlevel.checkpoint()
+        return entries[::-1], last
+
+
+async def read_sorted(wanted: SortedRange, reading: Reading, read: Read, scan: Scan) -> EtcdPage:
+    """Returns the answer in its order. ``read`` and ``scan`` must show the same state each time."""
+    asked, limit = wanted.asked, wanted.limit
+    is_by_value = wanted.target == EtcdTarget.VALUE
+    listed = asked._replace(flags=0 if is_by_value else EtcdFlag.KEYS_ONLY)
+    entries: list[EtcdEntry] = []
+    last, value_bytes = None, 0
+    while True:
+        best = _Best(wanted, reading, last, limit and limit - len(entries), max(VALUE_BYTES_MAX, value_bytes))
+        await scan(listed, best.take)
+        found, last = await best.ordered()
+        reading.pile_up(found)
+        entries += found
+        value_bytes += sum([len(entry.value) for entry in found])
+        if best.dropped is None or len(entries) == limit:
+            break
+    if wanted.has_values and not is_by_value:
+        await _add_values(entries, asked, reading, scan)
+    total = (await read(EtcdRange(asked.key, asked.range_end, asked.revision, 0, EtcdFlag.COUNT_ONLY))).total
+    return EtcdPage(tuple(entries), total, True, b"" if best.dropped is None else entries[-1].key)
+
+
+async def _add_values(entries: list[EtcdEntry], asked: EtcdRange, reading: Reading, scan: Scan) -> None:
+    places = {entry.key: at for at, entry in enumerate(entries)}
+
+    def take(found: Sequence[EtcdEntry]) -> None:
+        for entry in found:
+            if entry.key in places:
+                reading.pile_bytes(len(entry.value))
+                entries[places[entry.key]] = entry
+
+    if len(places) > SINGLE_READS_MAX:
+        await scan(asked._replace(key=min(places), range_end=max(places) + b"\x00"), take)
+        return
+    for key in places:
+        await scan(EtcdRange(key, revision=asked.revision), take)
