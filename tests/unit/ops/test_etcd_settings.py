@@ -7,7 +7,8 @@ from typing import Any
 
 import pytest
 
-from quorate.ops.nodes.config import Options, as_flags
+from quorate.ops.nodes.computer import settings_of
+from quorate.ops.nodes.config import Options, as_flags, settings
 from quorate.ops.nodes.dev import DevOptions, command, joining, layout
 from quorate.ops.nodes.replica import ReplicaConfig, checked_config
 from quorate.shards.process.config import EtcdSettings
@@ -58,6 +59,14 @@ def test_a_file_sets_them(tmp_path: Path, version: str) -> None:
 def test_a_mistake_names_the_flag(given: dict[str, Any], said: str) -> None:
     with pytest.raises(ValueError, match=said):
         _of_program(**given)
+
+
+def test_each_process_of_a_host_advertises_the_next_port() -> None:
+    first = settings(Options(
+        name="n1", data="d", listen="127.0.0.1:1", peer="127.0.0.1:11", etcd="127.0.0.1:21/shop",
+        etcd_advertise="outer:31/shop",
+    ))
+    assert settings_of(first, 2, 2).etcd_settings.advertise == ((("outer", 32), "shop"),)
 
 
 def test_dev_gives_them_to_every_node(tmp_path: Path) -> None:
