@@ -55,6 +55,8 @@ LEVEL_OF_LARGE_KEY_SPACES: Final = 9
 
 LEVEL_OF_COMPUTERS: Final = 10
 """Several nodes share a computer, which the balancer gives at most one voter of a group."""
+LEVEL_OF_CALLERS: Final = 10
+"""Every node that knows this level narrows another node's rights to those of the caller that it names."""
 
 LEVEL_OF_ORDERINGS: Final = 11
 """NOPaxos can order the logs of the data groups."""

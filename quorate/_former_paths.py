@@ -299,6 +299,7 @@ MOVED: Final = {
     "shards.etcd.probes": "shards.etcd.services.probes",
     "shards.etcd.refusals": "shards.etcd.wire.refusals",
     "shards.etcd.renewals": "shards.etcd.services.renewals",
+    "shards.etcd.rights": "shards.etcd.logins",
     "shards.etcd.serving.grpc_exchange": "shards.serving.grpc_exchange",
     "shards.etcd.serving.lanes": "shards.serving.lanes",
     "shards.etcd.serving.link": "shards.serving.link",
@@ -315,6 +316,12 @@ MOVED: Final = {
     "shards.etcd.watches": "shards.etcd.watching.watches",
     "shards.etcd.websocket": "shards.serving.websocket",
     "shards.etcd.weights": "shards.etcd.wire.weights",
+    "shards.node.cluster_news": "shards.gate.cluster_news",
     "shards.node.config": "shards.process.config",
+    "shards.process.accepting": "shards.gate.accepting",
+    "shards.process.authenticator": "shards.gate.authenticator",
+    "shards.process.connection_limits": "shards.gate.connection_limits",
+    "shards.process.on_behalf": "shards.gate.on_behalf",
+    "shards.process.refused_clients": "shards.gate.refused_clients",
 }
 _PATHS: Final = [(f"quorate.{before}", f"quorate.{today}") for before, today in MOVED.items()]

@@ -56,7 +56,7 @@ def split_token(token: str) -> tuple[str, str]:
     """The id and the secret of a token; both empty if it is none."""
     head, _, rest = token.partition("_")
     id, _, secret = rest.partition("_")
-    return (id, secret) if head == HEAD and id and secret else ("", "")
+    return (id, secret) if head == HEAD and id and secret and len(token) <= TOKEN_BYTES_MAX else ("", "")
 
 
 def fingerprint_of(secret: str) -> bytes:
@@ -101,7 +101,7 @@ class TokenSource:
                 raise ValueError(f"cannot read the token file {where}: {reason}") from error
         else:
             where, found = "the text given", token.strip()
-        if not split_token(found)[0] or not found.isascii() or len(found) > TOKEN_BYTES_MAX:
+        if not split_token(found)[0] or not found.isascii():
             raise ValueError(f"{where} is no token: `quorate token create` makes one, quorate_…_…")
         return found
 

@@ -16,6 +16,7 @@ The folders in their order: each one imports only those above it.
 - ``admin/``: operators' requests
 - ``engine/``: the round
 - ``process/``: configuration, log and certificates of the process
+- ``gate/``: who a caller is, until when, and what an unauthenticated caller may cost
 - ``database/``: the journal in PostgreSQL, for a cluster without disks of its own
 - ``peers/``: connections to other nodes
 - ``monitoring/``: metrics, health checks and the dashboard

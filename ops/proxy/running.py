@@ -7,7 +7,7 @@ import hmac
 import signal
 import socket
 import sys
-from collections.abc import AsyncIterator, Hashable
+from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager
 from typing import Final
 
@@ -20,20 +20,37 @@ from quorate.ops.cli.signals import end_of_input, received
 from quorate.router.addresses import parse_url
 from quorate.router.client.client import Client, attach
 from quorate.router.lines import write_line
-from quorate.shards.api.dialect import dialect
-from quorate.shards.api.errors import Unauthenticated
-from quorate.shards.api.service import Service
+from quorate.shards.access.audit import Caller
+from quorate.shards.access.standing import Cause, Denial
+from quorate.shards.api.dialect import API
+from quorate.shards.api.service import Login, Service
+from quorate.shards.gate.connection_limits import ClientLimits
+from quorate.shards.gate.door import Door
+from quorate.shards.gate.gate import Gate
 from quorate.shards.process.logs import log
 from quorate.shards.process.tuning import raise_descriptor_limit
-from quorate.shards.serving.calls import Peer
 from quorate.shards.serving.port import Port
 
 CONNECTIONS_MAX: Final = 2000
-NO_SECRET: Final = "the proxy's secret is missing or wrong: send it as `authorization: Bearer SECRET`"
+NO_SECRET: Final = Denial(
+    Cause.TOKEN, "the proxy's secret is missing or wrong: send it as `authorization: Bearer SECRET`"
+)
+_PROGRAM: Final = Caller("")
+
+
+class _SecretGate(Gate):
+    """Has one secret in place of users. All programs that know it count as one caller."""
+
+    def __init__(self, secret: bytes) -> None:
+        super().__init__()
+        self._secret: Final = secret
+
+    def look(self, shown: Caller, token: str, *, needs_news: bool = True) -> Caller | Denial:
+        return _PROGRAM if hmac.compare_digest(token.encode(), self._secret) else NO_SECRET
 
 
 class Proxy:
-    """The service's ``Place``. All who know the secret count as one caller."""
+    """The service's ``Place``."""
 
     def __init__(self, cluster: Common, secret: bytes) -> None:
         """Raises Failure for a wrong URL, certificate or token. Needs no node."""
@@ -42,20 +59,10 @@ class Proxy:
             self._identity: Final = cluster.identity()
         except ValueError as error:
             raise UsageError(str(error)) from None
-        self._secret: Final = secret
-
-    def doubt(self, peer: Peer) -> str:
-        """Why the caller is a stranger; empty if it is none."""
-        return "" if hmac.compare_digest(peer.token.encode(), self._secret) else NO_SECRET
-
-    async def identify(self, peer: Peer) -> Hashable:
-        """Raises Unauthenticated without the secret."""
-        if text := self.doubt(peer):
-            raise Unauthenticated(text)
-        return "program"
+        self.gate: Final = _SecretGate(secret)
 
     def connect(
-        self, caller: object, timeout_s: float, namespace: str | None, name: str | None
+        self, login: Login, timeout_s: float, namespace: str | None, name: str | None
     ) -> AbstractAsyncContextManager[Client]:
         """A client with the proxy's own certificate and token."""
         return attach(
@@ -71,8 +78,9 @@ class Proxy:
 
 async def run(proxy: Proxy, opened: socket.socket, address: str, is_child: bool) -> None:
     """Serves at a listening socket, which stays open."""
-    service, stop = Service(proxy), trio.Event()
-    port = Port(dialect(proxy.doubt), service.unary, service.streaming, connections_max=CONNECTIONS_MAX)
+    service, stop = Service(proxy, proxy.gate), trio.Event()
+    door = Door(proxy.gate, "the proxy", ClientLimits(CONNECTIONS_MAX))
+    port = Port(API, door, service.unary, service.streaming)
     anyio.current_time()  # Loads anyio's part for trio. Later, that would count as a node's time to answer.
     raise_descriptor_limit()
     gc.freeze()

@@ -163,6 +163,11 @@ class Connection:
         """Whether requests and answers may be sent."""
         return self._state is State.OPEN or self._state is State.LEAVING
 
+    @property
+    def buffered_bytes(self) -> int:
+        """Received bytes that were not returned as frames yet."""
+        return self._splitter.buffered_bytes
+
     def sending(self, frame: bytes) -> bytes:
         """Returns ``frame``, one whole frame. Raises :class:`LocalProtocolError` if it may not be sent now.
         """
@@ -222,6 +227,8 @@ class Hello(NamedTuple):
     token: str = ""
     """The client's token, which identifies its user; empty if it has sent none."""
     seen: Seen | None = None
+    caller_address: str = ""
+    """From a node that connects for a caller: that caller's host."""
 
 
 class Welcome(NamedTuple):
@@ -243,14 +250,17 @@ blob."""
 
 
 def encode_hello(
-    name: str, capabilities: Capabilities = CAPABILITIES, token: str = "", seen: Seen | None = None
+    name: str, capabilities: Capabilities = CAPABILITIES, token: str = "", seen: Seen | None = None,
+    caller_address: str = "",
 ) -> bytes:
     """Encodes the client's first frame. ``name`` is shown to people, and cut to ``NAME_BYTES_MAX`` bytes."""
     cut = name.encode()[:NAME_BYTES_MAX].decode(errors="ignore")
-    more: list[Any] = [token] if token or seen is not None else []
+    more: list[Any] = [token] if token or seen is not None or caller_address else []
     if seen is not None:
         # One flat list, since nodes of all releases limit the depth.
         more.append([seen.cluster_id, *seen.boot_ids, *[part for pair in seen.revisions for part in pair]])
+    if caller_address:
+        more += [caller_address] if seen is not None else [[], caller_address]
     return encode_control(FrameKind.HELLO, [_GREETING, cut], _encode_capabilities(capabilities, more))
 
 
@@ -263,7 +273,9 @@ def decode_hello(payload: bytes) -> Hello:
         return Hello(name, Capabilities(version, version), False)
     capabilities, more = _decode_capabilities(blob, FrameKind.HELLO)
     token = more[0] if more and type(more[0]) is str else ""
-    return Hello(name, capabilities, True, token, _decode_seen(more[1]) if len(more) > 1 else None)
+    seen = _decode_seen(more[1]) if len(more) > 1 else None
+    caller_address = more[2] if len(more) > 2 and type(more[2]) is str else ""
+    return Hello(name, capabilities, True, token, seen, caller_address)
 
 
 def _decode_seen(item: Any) -> Seen | None:

@@ -1,5 +1,6 @@
 """Who the clients of a node are, and what they may do.
 
+- ``standing.py``: whether the cluster serves a caller, and with which rights
 - ``control.py``: checks each request of a client, and ends what a lost right no longer permits
 - ``guard.py``: the rights of one connection, which its requests carry with them
 - ``subjects.py``: which primitive an id stands for, and the requests that wait for the answer

@@ -29,6 +29,8 @@ class Caller(NamedTuple):
     needs_token: bool = False
     """Whether it uses TLS without a certificate. Then it is served only while its token is valid, even if
     access control is off."""
+    via: str = ""
+    """The host of the node or standby that has passed its connection on; empty if it has connected itself."""
 
 
 UNKNOWN_CALLER: Final = Caller("unknown")
@@ -62,6 +64,11 @@ class NoAudit:
 
     def note(self, caller: Caller, operation: str, target: str, outcome: str, reason: str = "") -> None:
         """Does nothing."""
+
+
+def note_quota(audit: Audit, caller: Caller, text: str) -> None:
+    """Records that a quota has refused a call. ``text`` names the namespace and the limit."""
+    audit.note(caller, "quota", "", Outcome.REFUSED, text)
 
 
 def outcome_of(code: int) -> str:

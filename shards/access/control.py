@@ -63,6 +63,7 @@ from quorate.shards.access.guard import (
     Guard,
     Subject,
 )
+from quorate.shards.access.standing import REMEDY, denial_of, grants_of
 from quorate.shards.access.subjects import NameQuestions, Subjects, Waiting
 from quorate.shards.group.group_driver import GroupDriver
 from quorate.shards.messages.outbox import Outbox
@@ -82,14 +83,6 @@ READING: Final = frozenset(
 id, since whoever knows that can release its locks."""
 DENIED: Final = "denied"
 """The code of a refusal for want of a user."""
-NO_USER: Final = "this cluster serves users only: show a token (QUORATE_TOKEN) or a user's certificate"
-TOKEN_ENDED: Final = "has expired or was revoked; `quorate token create` makes a new one"
-NO_TOKEN: Final = (
-    "this node serves only clients that show a certificate with its key (tls-cert, tls-key), or a token "
-    "(QUORATE_TOKEN)"
-)
-
-REMEDY: Final = "; `quorate role set` gives it"
 _WAITS: Final = -1
 """In place of a right: it is not known yet."""
 
@@ -159,22 +152,13 @@ class AccessControl:
     def _settle(self, guard: Guard) -> bool:
         """Gives a connection its present rights, or refuses it. Returns whether it has lost any."""
         access, caller = self._access, guard.caller
-        if caller.is_trusted or not (access.is_on or caller.needs_token):
-            return guard.allow((), is_free=True)
-        grants = access.grants_of(caller.user)
-        if caller.token:
-            token = access.tokens.get(caller.token)
-            if token is None or token.user != caller.user:
-                grants = None
-        if grants is not None:
-            return guard.allow(grants, is_free=not access.is_on or right_for_all(grants) == Right.ADMIN)
-        if caller.user in access.users:
-            text = f"the token of {caller.user} {TOKEN_ENDED}"
-        else:
-            text = no_user(caller.user)
-        self._audit.note(caller, "connect", "", Outcome.REFUSED, text)
+        denial = denial_of(access, caller)
+        if denial is None:
+            grants = grants_of(access, caller)
+            return guard.allow(grants, is_free=right_for_all(grants) == Right.ADMIN)
+        self._audit.note(caller, "connect", "", Outcome.REFUSED, denial.text)
         out = self._out
-        out.client(guard.connection, encode_refused(DENIED, text))
+        out.client(guard.connection, encode_refused(DENIED, denial.text))
         out.close(guard.connection)
         guard.close()
         self._withdraw(guard.connection)
@@ -497,11 +481,6 @@ class AccessControl:
             self._check_held(guard, group, session_id, others)
         else:
             guard.leases.pop((group, session_id), None)
-
-
-def no_user(name: str) -> str:
-    """Why a client is refused whose user, if it has shown one, does not exist."""
-    return f"there is no user {name}; `quorate user set` creates one" if name else NO_USER
 
 
 def _name(type: int, op: int, is_query: bool) -> str:

@@ -12,8 +12,10 @@ from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.raftgroup.types import Role
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.access.audit import Caller
+from quorate.shards.access.standing import denial_of
 from quorate.shards.balancing.planner import spare_after_s
 from quorate.shards.group.group_driver import GroupDriver
+from quorate.shards.system.access import NO_ACCESS
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.levels import OWN_LEVELS, Levels
 from quorate.shards.system.orderings import ordering_of
@@ -126,11 +128,10 @@ class Status:
         """The clients that access control would refuse, with their number of connections: by address, and by
         the name in their certificate if they have one."""
         cluster = self._cluster.state
-        users = {} if cluster is None else cluster.access.users
-        callers = self._callers.values()
-        found = [one for one in callers if not one.is_trusted and one.user not in users]
+        access = (NO_ACCESS if cluster is None else cluster.access)._replace(is_on=True)
+        found = [one for one in self._callers.values() if denial_of(access, one) is not None]
         addresses = Counter(one.address for one in found)
-        names = Counter(one.user for one in found if one.user)
+        names = Counter(one.user for one in found if one.user and not one.token)
         return {
             "without_user": dict(addresses.most_common(ADDRESSES_SHOWN_MAX)),
             "unknown_names": dict(names.most_common(ADDRESSES_SHOWN_MAX)),

@@ -7,8 +7,16 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
-from quorate.primitives.errors import ClientClosed, PermissionDenied, QuorateError, Retry
+from quorate.primitives.errors import (
+    ClientClosed,
+    PermissionDenied,
+    QuorateError,
+    Retry,
+    SessionLost,
+    Unavailable,
+)
 from quorate.router.grpc.status import Status
+from quorate.shards.access.standing import Cause, Denial
 from quorate.shards.api.messages import SCHEMA, encode
 from quorate.shards.serving.calls import Failure
 
@@ -28,6 +36,22 @@ _STATUS: Final = {
 
 class Unauthenticated(PermissionDenied):
     """The caller has shown no valid secret, token or certificate."""
+
+
+class CallerLapsed(Unauthenticated):
+    """The caller's token or user ended during a call without a session. The call may have had its effect."""
+
+    retry = Retry.AMBIGUOUS
+
+
+class SessionLapsed(SessionLost):
+    """The same in a session. Its kind is SessionLost, since clients then resume their watches in a new
+    session, with the token that their file has by now. Its status still says why."""
+
+
+def error_of(denial: Denial) -> QuorateError:
+    """A denial of the gate as the API's error."""
+    return Unavailable(denial.text) if denial.cause == Cause.NO_NEWS else Unauthenticated(denial.text)
 
 
 def cancelled(*, is_undone: bool) -> dict[str, Any]:
@@ -52,10 +76,15 @@ def described(error: BaseException) -> dict[str, Any]:
     return {"kind": kind or "Failed", "message": text, "retry": retry, "index": index, "cause": cause}
 
 
-def failure(error: dict[str, Any]) -> Failure:
-    """How a call of gRPC ends with that error."""
+def failure_of(error: BaseException) -> Failure:
+    """How a call of gRPC ends with an exception."""
+    return failure(described(error), Status.UNAUTHENTICATED if isinstance(error, SessionLapsed) else 0)
+
+
+def failure(error: dict[str, Any], status: int = 0) -> Failure:
+    """How a call of gRPC ends with that error. Its kind gives the status, unless one is given."""
     kind = error["kind"]
-    status = _STATUS.get(kind) or _STATUS.get(SCHEMA.errors[kind], Status.FAILED_PRECONDITION)
+    status = status or _STATUS.get(kind) or _STATUS.get(SCHEMA.errors[kind], Status.FAILED_PRECONDITION)
     return Failure(status, f"{kind}: {error['message']}", [
         (b"quorate-retry", error["retry"].encode()),
         (b"quorate-error-bin", b64encode(encode("Error", **error)).rstrip(b"=")),

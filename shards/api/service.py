@@ -5,19 +5,30 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
 from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import trio
 
 from quorate.primitives.errors import ClientClosed, Overloaded, Unavailable
 from quorate.primitives.wire.codec import check_name, check_namespace
 from quorate.router.client.client import Client
+from quorate.shards.access.audit import Caller
+from quorate.shards.access.standing import Cause
 from quorate.shards.api import batches, standard
-from quorate.shards.api.errors import EXPECTED, cancelled, described, failure
+from quorate.shards.api.errors import (
+    EXPECTED,
+    SessionLapsed,
+    Unauthenticated,
+    cancelled,
+    error_of,
+    failure,
+    failure_of,
+)
 from quorate.shards.api.invoking import METHODS, Invoker, invoker_of
 from quorate.shards.api.messages import class_of
 from quorate.shards.api.sessions import Session
 from quorate.shards.api.watches import watch
+from quorate.shards.gate.gate import Denied, Gate, Pass
 from quorate.shards.process.faults import Contained
 from quorate.shards.serving.calls import Peer
 from quorate.shards.serving.methods import Exchange, Pace, Streaming, Unary
@@ -28,14 +39,19 @@ TIMEOUT_S: Final = 10.0
 SESSIONS_MAX: Final = 1000
 
 
+class Login(NamedTuple):
+    """Who calls."""
+
+    caller: Caller
+    token: str
+    """Its valid token, for other nodes; empty if it has shown none."""
+
+
 class Place(Protocol):
     """Where the service runs: a proxy, or a node."""
 
-    async def identify(self, peer: Peer) -> Hashable:
-        """Who calls. Raises ``errors.Unauthenticated``, or another error of Quorate."""
-
     def connect(
-        self, caller: Any, timeout_s: float, namespace: str | None, name: str | None
+        self, login: Login, timeout_s: float, namespace: str | None, name: str | None
     ) -> AbstractAsyncContextManager[Client]:
         """A client with the rights of that caller."""
 
@@ -48,8 +64,11 @@ class Service:
 
     _nursery: trio.Nursery
 
-    def __init__(self, place: Place, sessions_max: int = SESSIONS_MAX) -> None:
+    def __init__(self, place: Place, gate: Gate, sessions_max: int = SESSIONS_MAX) -> None:
         self._place: Final = place
+        self._gate: Final = gate
+        self.unauthenticated_calls = 0
+        """Calls that were refused because the gate could not identify their callers."""
         self._sessions_max: Final = sessions_max
         self.sessions: Final[dict[Hashable, Session]] = {}
         """By id; those for calls without a session by a tuple of their caller."""
@@ -77,12 +96,21 @@ class Service:
 
     # --- Sessions -------------------------------------------------------------------------------------
 
-    async def _start(self, key: Hashable, session: Session) -> Session:
+    async def _identify(self, peer: Peer) -> Login:
+        try:
+            caller = await self._gate.identify(peer.caller, peer.token)
+        except Denied as denied:
+            self.unauthenticated_calls += denied.denial.cause != Cause.NO_NEWS
+            raise
+        return Login(caller, peer.token if caller.token else "")
+
+    async def _start(self, key: Hashable, login: Login, session: Session) -> Session:
         """Call it with the lock ``_opening``."""
         if trouble := self._place.trouble():
             raise Unavailable(trouble)
         if len(self.sessions) >= self._sessions_max:
             raise Overloaded(f"there are already {self._sessions_max} sessions here; close one")
+        self._gate.issue(session, Pass(login.caller, None, session.lapse))  # Every call runs in a session.
         started = trio.Event()
         self._nursery.start_soon(self._keep, key, session, started)
         await started.wait()
@@ -99,11 +127,12 @@ class Service:
             with Contained("a session of the gRPC API"):
                 await session.run(offer)
         finally:
+            self._gate.release(session)
             started.set()
             if self.sessions.get(key) is session:
                 del self.sessions[key]
 
-    async def _session(self, caller: Hashable, id: str) -> Session:
+    async def _session(self, caller: Login, id: str) -> Session:
         session = self.sessions.get(id or (caller,))
         if session is not None and not session.is_over and session.caller == caller:
             return session
@@ -114,10 +143,10 @@ class Service:
             if session is not None and not session.is_over:
                 return session
             connect = partial(self._place.connect, caller, TIMEOUT_S, None, None)
-            return await self._start((caller,), Session(caller, connect, TIMEOUT_S, None))
+            return await self._start((caller,), caller, Session(caller, connect, TIMEOUT_S, None))
 
     async def _open(self, exchange: Exchange) -> None:
-        caller = await self._place.identify(exchange.peer)
+        caller = await self._identify(exchange.peer)
         parse = class_of("SessionServiceOpenRequest").FromString
         ping = parse(await _first(exchange))
         timeout_s = ping.timeout if ping.HasField("timeout") else TIMEOUT_S
@@ -128,39 +157,42 @@ class Service:
         connect = partial(self._place.connect, caller, timeout_s, namespace, name)
         session = Session(caller, connect, timeout_s, exchange.send)
         async with self._opening:
-            await self._start(session.id, session)
-        sound_s = trio.current_time()
-        with session.used():
-            while not ping.close:
-                if not (trouble := self._place.trouble()):
-                    sound_s = trio.current_time()
-                elif trio.current_time() - sound_s >= session.client.driver.core.settings.timeout_ms / 1000:
-                    raise Unavailable(trouble)  # Its leases have run out anyway.
-                session.ping(ping.clock, ping.held)
-                if (data := await exchange.receive()) is None:
-                    return
-                ping = parse(data)
+            await self._start(session.id, caller, session)
+        sound_s, settings = trio.current_time(), session.client.driver.core.settings
+        try:
+            with session.used():
+                while not ping.close:
+                    if not (trouble := self._place.trouble()):
+                        sound_s = trio.current_time()
+                    elif trio.current_time() - sound_s >= settings.timeout_ms / 1000:
+                        raise Unavailable(trouble)  # Its leases have run out anyway.
+                    session.ping(ping.clock, ping.held)
+                    if (data := await exchange.receive()) is None:
+                        return
+                    ping = parse(data)
+        except SessionLapsed as error:
+            raise Unauthenticated(str(error)) from None
         session.close()
         await session.ended.wait()
 
     # --- Calls ----------------------------------------------------------------------------------------
 
     async def _batch(self, exchange: Exchange) -> None:
-        caller = await self._place.identify(exchange.peer)
+        caller = await self._identify(exchange.peer)
         first = batches.Request.FromString(await _first(exchange))
         session = await self._session(caller, first.session)
         with session.used():
             await batches.Batch(session, exchange).serve(first)
 
     async def _answer(self, path: str, peer: Peer, data: bytes) -> bytes:
-        caller, invoker = await self._place.identify(peer), invoker_of(path)
+        caller, invoker = await self._identify(peer), invoker_of(path)
         request = invoker.parse(data)
         session = await self._session(caller, invoker.session_id(request))
         with session.used():
             return invoker.response(session, await invoker.call(session, request))
 
     async def _stream(self, path: str, exchange: Exchange) -> None:
-        caller, invoker = await self._place.identify(exchange.peer), invoker_of(path)
+        caller, invoker = await self._identify(exchange.peer), invoker_of(path)
         request = invoker.parse(await _first(exchange))
         session = await self._session(caller, invoker.session_id(request))
         serve = {"taking": _take, "watching": watch}.get(invoker.kind, _list)
@@ -210,6 +242,8 @@ async def _reporting(serve: Callable[..., Awaitable[Any]], *arguments: Any) -> A
         first = error
         while isinstance(first, ExceptionGroup):
             first = first.exceptions[0]
+        if isinstance(first, Denied):
+            first = error_of(first.denial)
         if isinstance(first, EXPECTED):
-            raise failure(described(first)) from None
+            raise failure_of(first) from None
         raise

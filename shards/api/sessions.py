@@ -23,6 +23,8 @@ from quorate.primitives.errors import ClientClosed, Overloaded, SessionLost
 from quorate.primitives.handles.holding import RELEASED, Held, Interrupted
 from quorate.primitives.types.election.handle import Term
 from quorate.router.client.client import Client
+from quorate.shards.access.standing import Denial
+from quorate.shards.api.errors import CallerLapsed, SessionLapsed
 from quorate.shards.api.messages import encode
 
 DRIFT: Final = 0.98
@@ -72,6 +74,8 @@ class Session:
         self._life: Final = trio.CancelScope(deadline=self._heard_s + timeout_s)
         self._uses: Final[set[trio.CancelScope]] = set()
         self._is_over = False
+        self._denial: Denial | None = None
+        """Why the gate has ended the caller's pass."""
         self._watcher: Client | None = None
         self._opening: Final = trio.Lock()
 
@@ -103,10 +107,18 @@ class Session:
         """The program relies on nothing any more."""
         self._life.cancel()
 
+    def lapse(self, denial: Denial) -> None:
+        """The gate no longer serves the caller: ends all calls. By rule 1 that releases nothing."""
+        self._denial = denial
+        for scope in self._uses:
+            scope.cancel()
+        if self._tell is None:
+            self.close()
+
     @property
     def is_over(self) -> bool:
         """Whether it takes no more calls."""
-        return self._is_over or self._life.cancel_called
+        return self._is_over or self._life.cancel_called or self._denial is not None
 
     @contextmanager
     def used(self) -> Iterator[None]:
@@ -124,6 +136,8 @@ class Session:
                 if self._tell is None and not self._uses:
                     self._life.deadline = trio.current_time() + self.timeout_s
         if scope.cancelled_caught:
+            if self._denial is not None:
+                raise (CallerLapsed if self._tell is None else SessionLapsed)(self._denial.text)
             raise SessionLost("the session ended while the call was under way")
 
     async def watcher(self) -> Client:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from quorate.primitives.wire.ids import NodeId
-from quorate.shards.access.audit import Audit, Caller
+from quorate.shards.access.audit import Audit, Caller, note_quota
 from quorate.shards.access.clients import Clients
 from quorate.shards.access.control import AccessControl
 from quorate.shards.admin.admin import Administration
@@ -47,6 +47,7 @@ class Serving:
         groups, up, levels, send = here.all, forwarding.up, forwarding.levels, routing.send
         self._forwarding: Final = forwarding
         self._clients: Final = Clients(process.client)
+        out.over_quota = lambda connection, text: note_quota(audit, self._clients.caller(connection), text)
         self.watches: Final = NodeWatches(
             here, out, settings, self._clients.name_of, self._clients.caller, partitions.over, send
         )

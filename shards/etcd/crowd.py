@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any, Final
 
+from quorate.shards.access.audit import UNKNOWN_CALLER, Audit, Caller, NoAudit, note_quota
 from quorate.shards.etcd.wire.refusals import TOO_MANY_REQUESTS, refusal
 from quorate.shards.system import quotas
 from quorate.shards.system.quotas import Kind
@@ -16,18 +18,23 @@ WAITING_MAX: Final = 100_000
 """Calls that wait for a lock or a leadership."""
 KEY_BYTES: Final = 1024
 """For these limits, a watch or a call counts once more for each so many bytes of its keys."""
+CALLER: Final[ContextVar[Caller]] = ContextVar("caller", default=UNKNOWN_CALLER)
+"""The caller that the present task serves, for the audit log."""
 
 
 class Crowd:
     """The watches and the waiting calls."""
 
-    def __init__(self, namespace: str, settings: Callable[[], Mapping[str, Any]]) -> None:
+    def __init__(
+        self, namespace: str, settings: Callable[[], Mapping[str, Any]], audit: Audit | None = None
+    ) -> None:
         """``settings`` returns those of the cluster, which have its quotas."""
         self._namespace: Final = namespace
         self._settings: Final = settings
+        self._audit: Final = audit or NoAudit()
         self._seen: Mapping[str, Any] | None = None
-        self._reached: list[str] = []
-        """The kinds of quotas that the namespace has reached, by the settings ``_seen``."""
+        self._reached: dict[str, str] = {}
+        """The refusal for each kind of quota that the namespace has reached, by the settings ``_seen``."""
         self.watches = self.waiting = 0
         self._watches_weight = self._waiting_weight = 0
         self.backlog_bytes = 0
@@ -69,8 +76,10 @@ class Crowd:
             self._seen = settings
             limits = quotas.quotas(settings).get(namespace, {})
             used = quotas.reached(settings).get(namespace, {})
-            self._reached = [one for one in used if quotas.refusal(namespace, limits, used, (one,))]
+            found = {one: quotas.refusal(namespace, limits, used, (one,)) for one in used}
+            self._reached = {one: refused.text for one, refused in found.items() if refused is not None}
         if kind in self._reached:
+            note_quota(self._audit, CALLER.get(), self._reached[kind])
             raise refusal(TOO_MANY_REQUESTS)
 
 

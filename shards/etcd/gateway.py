@@ -22,15 +22,13 @@ from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
 from quorate.router.links.link import ByteLink
 from quorate.router.links.network import Poller
-from quorate.router.tls.certificates import Credentials
-from quorate.shards.access.audit import Audit, Caller, Outcome
+from quorate.shards.access.audit import Caller, Outcome
 from quorate.shards.engine.engine import Engine
-from quorate.shards.etcd.crowd import Crowd
+from quorate.shards.etcd.crowd import CALLER, Crowd
 from quorate.shards.etcd.direct import PUT, RANGE, DirectCalls
 from quorate.shards.etcd.leaders import Leaders, no_leader
 from quorate.shards.etcd.local_view import LocalView
-from quorate.shards.etcd.logins import Logins
-from quorate.shards.etcd.rights import Rights
+from quorate.shards.etcd.logins import BACKUP, Logins
 from quorate.shards.etcd.services import keys, leases
 from quorate.shards.etcd.services.alarms import ACTIVATE, GET, Alarm, Alarms
 from quorate.shards.etcd.services.candidates import Lines
@@ -43,23 +41,24 @@ from quorate.shards.etcd.services.snapshots import Snapshots
 from quorate.shards.etcd.services.unserved import UNSERVED, Unserved
 from quorate.shards.etcd.serving.dialect import ETCD
 from quorate.shards.etcd.serving.json_calls import JsonCalls
-from quorate.shards.etcd.space import NAME, REQUEST_S, KeySpace
+from quorate.shards.etcd.space import REQUEST_S, KeySpace
 from quorate.shards.etcd.watching.feed import Feed
 from quorate.shards.etcd.watching.source import Source
 from quorate.shards.etcd.watching.watches import serve_watches
 from quorate.shards.etcd.wire.messages import Fields, Message, encode, request_of
 from quorate.shards.etcd.wire.refusals import STOPPED, TOO_MANY_REQUESTS, elsewhere, failure_of, refusal
+from quorate.shards.gate.door import Door
+from quorate.shards.gate.gate import ITSELF
+from quorate.shards.gate.refused_clients import RefusedClients
 from quorate.shards.monitoring.measured import MeasuredNode
-from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.process.config import EtcdSettings
-from quorate.shards.process.connection_limits import ClientLimits
 from quorate.shards.process.faults import Contained, keep_running
 from quorate.shards.process.logs import log
-from quorate.shards.process.refused_clients import RefusedClients
 from quorate.shards.serving.calls import Failure, Peer
 from quorate.shards.serving.link import Direct, Link
 from quorate.shards.serving.methods import Exchange, Streaming, Unary
 from quorate.shards.serving.port import Port
+from quorate.shards.system.access import Right
 
 IDLE_S: Final = 60.0
 """A caller's client is closed when nothing has used it for so long."""
@@ -71,7 +70,6 @@ CREATE_S: Final = 1.0
 """The pause before the key space is asked for again, if the cluster has refused it."""
 LATE_S: Final = 1.0
 """How often direct calls are looked for that take too long, and clients that are idle."""
-_ITSELF: Final = Caller("", is_trusted=True)
 
 Method = Callable[["_Session", Message], Awaitable[Fields | bytes]]
 """Returns the fields of its answer, or the encoded answer."""
@@ -109,26 +107,25 @@ class Gateway:
 
     def __init__(
         self, node: MeasuredNode, address: str, namespace: str, connect: Callable[[Caller], ByteLink],
-        authenticator: Authenticator, random: Random, poller: Poller, credentials: Credentials | None,
-        soon: Soon, audit: Audit, limits: ClientLimits, settings: EtcdSettings,
+        *, door: Door, random: Random, poller: Poller, soon: Soon, settings: EtcdSettings,
     ) -> None:
         """``connect`` opens a connection to the node inside this process, for a caller. The node has
         ``address`` for its own clients. ``soon`` is that of the node's ``Waker``."""
+        gate, limits = door.gate, door.limits
         self._node: Final = node
         self._address: Final = address
         self._namespace: Final = namespace
         self._connect: Final = connect
         self._random: Final = random
         self._soon: Final = soon
-        self._audit: Final = audit
+        self._audit: Final = gate.audit
         self._settings: Final = settings
-        self._rights: Final = Rights(authenticator, namespace)
-        self._logins: Final = Logins(authenticator, self._rights, audit, namespace)
+        self._logins: Final = Logins(gate, namespace)
         self._view: Final = LocalView(node.engine, namespace)
         self._leaders: Final = Leaders(self._view)
         self._alarms: Final = Alarms(node.engine, self._view)
         self._cluster: Final = Cluster(
-            node, namespace, self._view, self._alarms, is_secured=credentials is not None
+            node, namespace, self._view, self._alarms, is_secured=gate.credentials is not None
         )
         self._snapshots: Final = Snapshots(settings.stream_backup)
         # Their clients count as connections of the node's own port, which must keep room for others.
@@ -136,10 +133,8 @@ class Gateway:
         self._sessions: Final[dict[Caller, _Session]] = {}
         self._opening: Final[dict[Caller, trio.Event]] = {}
         self._nursery: trio.Nursery | None = None
-        self._crowd: Final = Crowd(namespace, lambda: node.cluster.settings)
-        self._source: Final = Source(
-            self._view, address, namespace, partial(connect, _ITSELF), credentials, authenticator, soon
-        )
+        self._crowd: Final = Crowd(namespace, lambda: node.cluster.settings, gate.audit)
+        self._source: Final = Source(self._view, address, namespace, partial(connect, ITSELF), gate, soon)
         self._feed: Feed | None = None
         self._lines: Lines | None = None
         self._own: KeySpace | None = None
@@ -155,10 +150,8 @@ class Gateway:
         unary = {path: self._leaders.unary(one) for path, one in {**self._unary(), **refusals}.items()}
         streaming = {path: self._leaders.streaming(one) for path, one in self._streaming().items()}
         self.port: Final = Port(
-            ETCD, unary, streaming,
-            {PUT: self._direct(DirectCalls.put), RANGE: self._direct(DirectCalls.range)},
-            http=self._probes.page, credentials=credentials, poller=poller, connections_max=limits.all,
-            per_address_max=limits.per_address, per_user_max=limits.per_user,
+            ETCD, door, unary, streaming, http=self._probes.page, poller=poller,
+            direct={PUT: self._direct(DirectCalls.put), RANGE: self._direct(DirectCalls.range)},
             plain=JsonCalls(unary, streaming).begin,
         )
 
@@ -168,13 +161,12 @@ class Gateway:
             self._nursery = nursery
             nursery.start_soon(self.port.run, listeners)
             nursery.start_soon(keep_running, "ending late calls of etcd's clients", self._end_late)
-            nursery.start_soon(keep_running, "looking for lost rights of etcd's clients", self._rights.run)
             nursery.start_soon(keep_running, "looking for etcd's leader", self._leaders.run, self._ask)
             await keep_running("following the keys of etcd's clients", self._follow)
 
     async def _follow(self) -> None:
         """Creates the key space, and follows its changes."""
-        async with attach([self._address], partial(self._dial, _ITSELF), name="etcd") as client:
+        async with attach([self._address], partial(self._dial, ITSELF), name="etcd") as client:
             client.driver.soon = self._soon
             await self._create(self._space(client))
             self._own = self._space(client)
@@ -223,22 +215,22 @@ class Gateway:
     @property
     def connections(self) -> int:
         """Open connections."""
-        return self.port.connections
+        return self.port.door.connections
 
     @property
     def clients_max(self) -> int:
         """How many there may be."""
-        return self.port.connections_max
+        return self.port.door.limits.all
 
     @property
     def refused(self) -> RefusedClients:
         """The connections that were refused."""
-        return self.port.refused
+        return self.port.door.refused
 
     @property
-    def strangers(self) -> int:
-        """How many calls were refused because their clients did not show who they are."""
-        return self._logins.strangers
+    def unauthenticated_calls(self) -> int:
+        """Calls that were refused because the gate could not identify their callers."""
+        return self._logins.unauthenticated_calls + self.port.unauthenticated_calls
 
     @property
     def watches(self) -> int:
@@ -258,7 +250,7 @@ class Gateway:
         await trio.lowlevel.checkpoint()
         if address != self._address:
             raise ConnectionRefusedError("other nodes are reached through this one")
-        if self._rights.denial(caller) and not (caller in self._sessions and self._sessions[caller].uses):
+        if not (self._logins.may_read(caller) or (caller in self._sessions and self._sessions[caller].uses)):
             self._end(caller)  # It would dial again and again, and the audit log would have each refusal.
             raise ConnectionRefusedError("the caller may not read any more")
         return self._connect(caller)
@@ -269,18 +261,25 @@ class Gateway:
         return space
 
     @asynccontextmanager
-    async def _session(self, peer: Peer, *, is_stream: bool = False) -> AsyncIterator[_Session]:
-        """The caller's session, for the length of a call."""
-        caller = await self._logins.reader(peer)
+    async def _session(
+        self, peer: Peer, *, is_stream: bool = False, waits: bool = False
+    ) -> AsyncIterator[_Session]:
+        """The caller's session, for the length of a call. A stream, and a call that ``waits``, end when the
+        caller may not read any more."""
+        logins = self._logins
+        caller = await logins.caller(peer, logins.reading, is_stream=is_stream)
         if not self._ready.is_set():
             await self._until_ready(is_stream=is_stream)
-            caller = await self._logins.reader(peer)  # The node may not have known the users before.
+            # The node may not have known the users before.
+            caller = await logins.caller(peer, logins.reading, is_stream=is_stream)
+        CALLER.set(caller)
         session = self._sessions.get(caller)
         if session is None:
             session = await self._open(caller)
         session.uses += 1
         try:
-            yield session
+            with logins.kept(caller, logins.reading) if is_stream or waits else nullcontext():
+                yield session
         finally:
             session.uses -= 1
             session.used_s = trio.current_time()
@@ -353,7 +352,7 @@ class Gateway:
         is_crowded = len(self._sessions) >= CROWDED * self._callers_max
         most_s, now_s = REQUEST_S + LATE_S if is_crowded else IDLE_S, trio.current_time()
         for caller, session in list(self._sessions.items()):
-            if session.idle_s(now_s) >= most_s or (not session.uses and self._rights.denial(caller)):
+            if session.idle_s(now_s) >= most_s or not (session.uses or self._logins.may_read(caller)):
                 self._end(caller)
 
     @asynccontextmanager
@@ -378,7 +377,7 @@ class Gateway:
         def begin(link: Link, call: Call, message: bytes) -> None:
             peer = link.peer(call)
             may_begin = not peer.needs_leader or self._view.leader()
-            caller = self._logins.known(peer) if may_begin else None
+            caller = self._logins.reader(peer) if may_begin else None
             session = None if caller is None else self._sessions.get(caller)
             try:
                 if session is None or not method(session.direct, link, call, message):
@@ -438,9 +437,8 @@ class Gateway:
 
         async def serve(peer: Peer, data: bytes) -> bytes:
             message = request_of(asked, data)
-            async with self._session(peer) as session:
-                with self._rights.kept(await self._logins.caller(peer)) if waits else nullcontext():
-                    answer = await method(session, message)
+            async with self._session(peer, waits=waits) as session:
+                answer = await method(session, message)
             return answer if isinstance(answer, bytes) else encode(told, answer)
 
         return serve
@@ -454,34 +452,25 @@ class Gateway:
             b"/grpc.health.v1.Health/Watch": self._probes.watch,
         }
 
-    @asynccontextmanager
-    async def _stream(self, exchange: Exchange) -> AsyncIterator[_Session]:
-        """The caller's session for a stream, which ends when the caller may not read any more."""
-        async with self._session(exchange.peer, is_stream=True) as session:
-            with self._rights.kept(await self._logins.caller(exchange.peer)):
-                yield session
-
     async def _watch(self, exchange: Exchange) -> None:
-        async with self._stream(exchange) as session:
+        async with self._session(exchange.peer, is_stream=True) as session:
             await serve_watches(exchange, session.space, session.feed, self._settings.progress_interval_s)
 
     async def _keep_alive(self, exchange: Exchange) -> None:
-        async with self._stream(exchange) as session:
+        async with self._session(exchange.peer, is_stream=True) as session:
             await session.renewals.serve(exchange)
 
     async def _observe(self, exchange: Exchange) -> None:
-        async with self._stream(exchange) as session:
+        async with self._session(exchange.peer, is_stream=True) as session:
             await session.queues.observe(exchange)
 
     async def _snapshot(self, exchange: Exchange) -> None:
         """``Snapshot``: it has everything of the cluster, so only administrators of the cluster get it."""
-        await self._logins.caller(exchange.peer)
+        await self._logins.caller(exchange.peer, BACKUP)
         await self._until_ready(is_stream=False)
-        caller = await self._logins.caller(exchange.peer)
-        if not self._rights.is_administrator(caller, of_cluster=True):
-            raise self._logins.denied(caller, "backup", "cluster", "the right admin for everything")
+        caller = await self._logins.caller(exchange.peer, BACKUP)
         name = f"etcd client at {caller.address}, saving a backup"
-        with self._rights.kept(caller):
+        with self._logins.kept(caller, BACKUP):
             await self._snapshots.send(
                 exchange, partial(attach, [self._address], partial(self._dial, caller), name=name)
             )
@@ -492,10 +481,9 @@ class Gateway:
         async with self._session(peer) as session:
             if request.action == GET:
                 return encode("AlarmResponse", await self._alarms.listed(session.space, request))
-            caller = await self._logins.caller(peer)
             operation = "alarm-raise" if request.action == ACTIVATE else "alarm-disarm"
-            if not self._rights.is_administrator(caller, of_cluster=False):
-                raise self._logins.denied(caller, operation, NAME, "the right admin for the key space")
+            need = self._logins.reading._replace(operation=operation, right=Right.ADMIN)
+            caller = await self._logins.caller(peer, need)
             answer = await self._alarms.change(session.space, request)
             for alarm in answer["alarms"]:
                 target = f"{Alarm(alarm['memberID'], alarm['alarm'])}in the namespace {self._namespace!r}"
@@ -508,13 +496,13 @@ class Gateway:
             async with self._session(peer) as session:
                 header = session.space.header((await session.space.state()).revision)
         else:
-            await self._logins.reader(peer)
+            await self._logins.caller(peer, self._logins.reading, is_local=True)
             header = self._header(0)
         return encode("MemberListResponse", {"header": header, "members": list(self._cluster.members())})
 
     async def _status(self, peer: Peer, data: bytes) -> bytes:
         """``Status``: needs no other node."""
-        await self._logins.reader(peer)
+        await self._logins.caller(peer, self._logins.reading, is_local=True)
         header = self._header(self._view.revision())
         return encode("StatusResponse", {"header": header, **self._cluster.status()})
 
@@ -524,7 +512,7 @@ class Gateway:
         if self._node.engine.cluster is None:  # The node does not know yet whether access control is on.
             await self._until_ready(is_stream=False)
         caller = await self._logins.log_in(peer, request.name, request.password)
-        header = self._header(0 if self._rights.denial(caller) else self._view.revision())
+        header = self._header(self._view.revision() if self._logins.may_read(caller) else 0)
         return encode("AuthenticateResponse", {"header": header, "token": request.password})
 
     async def _tell_auth(self, peer: Peer, data: bytes) -> bytes:

@@ -1,99 +1,127 @@
-"""Finds out who the callers of a port for etcd are, and records those that are refused in the audit log."""
+"""Asks the gate about the callers of the etcd API, and puts its denials into etcd's words.
+
+The engine checks each command and query itself. But to a user without any right, a key space looks as if it
+had no keys, where etcd refuses. And the events of all watches come from one watch of the node. So each call
+and stream here needs the right to read.
+"""
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
-from quorate.shards.access.audit import Audit, Caller, Outcome
-from quorate.shards.access.control import REMEDY, no_user
-from quorate.shards.etcd.rights import Rights
-from quorate.shards.etcd.space import NAME
+import trio
+
+from quorate.primitives.types.etcd.machine import EtcdMachine
+from quorate.router.grpc.status import Status
+from quorate.shards.access.audit import Caller
+from quorate.shards.access.guard import Subject
+from quorate.shards.access.standing import Cause, Denial, needs_user
+from quorate.shards.etcd.space import NAME, REQUEST_S
 from quorate.shards.etcd.wire.refusals import (
     AUTH_FAILED,
     AUTH_NOT_ENABLED,
     BAD_TOKEN,
     PERMISSION_DENIED,
+    TIMED_OUT,
     refusal,
 )
-from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.gate.gate import Denied, Gate, Need
 from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.system.access import Right
 
 NO_USER: Final = "etcdserver: user name is empty"
+LOG_IN: Final = "etcdserver: access control was switched on: log in and call again"
+BACKUP: Final = Need("backup", Right.ADMIN)
+_TEXTS: Final = {Cause.ANONYMOUS: NO_USER, Cause.TOKEN: BAD_TOKEN, Cause.NO_NEWS: TIMED_OUT}
+
+
+def translated(denial: Denial) -> Failure:
+    """A denial in the words that etcd's clients compare."""
+    return refusal(_TEXTS.get(denial.cause, PERMISSION_DENIED))
 
 
 class Logins:
-    """The callers of one address."""
+    """The callers of one address. Its methods raise Failure."""
 
-    def __init__(self, authenticator: Authenticator, rights: Rights, audit: Audit, namespace: str) -> None:
-        self._authenticator: Final = authenticator
-        self._rights: Final = rights
-        self._audit: Final = audit
-        self._key_space: Final = "the key space" + (f" of the namespace {namespace!r}" if namespace else "")
-        self.strangers = 0
-        """How many calls were refused because their clients did not show who they are."""
+    def __init__(self, gate: Gate, namespace: str) -> None:
+        self._gate: Final = gate
+        scope = "the key space" + (f" of the namespace {namespace!r}" if namespace else "")
+        self.reading: Final = Need("etcd call", Right.READ, Subject(namespace, EtcdMachine.TYPE, NAME), scope)
+        self.unauthenticated_calls = 0
+        """Calls that were refused because the gate could not identify their callers."""
 
     @property
     def are_needed(self) -> bool:
         """Whether access control is on."""
-        return self._authenticator.access().is_on
+        return self._gate.access().is_on
 
-    def known(self, peer: Peer) -> Caller | None:
-        """Whom the cluster sees; None if its token was not checked yet, or is not valid. Raises Failure if
-        the caller has not shown who it is, although it must."""
-        caller = peer.caller
-        if not (caller.needs_token or self._authenticator.access().is_on):
-            return caller  # Clients keep sending the token of a login after access control is switched off.
-        if peer.token:
-            token = self._authenticator.recall(peer.token)
-            if token is None:
-                return None
-            return caller._replace(user=token.user, token=token.id, is_trusted=False)
-        if caller.needs_token or not (caller.user or caller.is_trusted):
-            raise self._stranger(caller, NO_USER)
-        return caller
+    def reader(self, peer: Peer) -> Caller | None:
+        """The caller, if the gate can tell at once that it may read."""
+        caller = self._known(peer)
+        return caller if caller is not None and self.may_read(caller) else None
 
-    async def caller(self, peer: Peer) -> Caller:
-        """The same, but waits until the token is checked."""
-        caller = self.known(peer)
-        if caller is None:
-            await self._authenticator.check(peer.token)
-            caller = self.known(peer)
-        if caller is None:
-            raise self._stranger(peer.caller, BAD_TOKEN)
-        return caller
+    def _known(self, peer: Peer) -> Caller | None:
+        if not needs_user(self._gate.access(), peer.caller):
+            return peer.caller  # Clients keep sending the token of a login after access control is off.
+        found = self._gate.look(peer.caller, peer.token)
+        return found if isinstance(found, Caller) else None
 
-    async def reader(self, peer: Peer) -> Caller:
-        """The caller. Raises Failure unless it may read the key space."""
-        caller = await self.caller(peer)
-        text = self._rights.denial(caller)
-        if text == PERMISSION_DENIED:
-            raise self.denied(caller, "etcd call", NAME, f"the right read for {self._key_space}")
-        if text:
-            raise self._stranger(caller, text)
+    def may_read(self, caller: Caller) -> bool:
+        """Whether an identified caller may read the key space now."""
+        return self._gate.denial(caller, self.reading) is None
+
+    async def caller(
+        self, peer: Peer, need: Need, *, is_stream: bool = False, is_local: bool = False
+    ) -> Caller:
+        """The caller, which must have a right. A stream outlasts any outage. ``is_local``: the call needs no
+        other node, so the users that this node knows will do."""
+        caller = self._known(peer)
+        due_s = math.inf if is_stream else trio.current_time() + (0 if is_local else REQUEST_S)
+        while caller is None:
+            try:
+                caller = await self._gate.identify(peer.caller, peer.token, needs_news=not is_local)
+            except Denied as denied:
+                if denied.denial.cause != Cause.NO_NEWS or trio.current_time() >= due_s:
+                    raise self._failure(denied) from None
+        try:
+            self._gate.require(caller, need)
+        except Denied as denied:
+            raise self._failure(denied) from None
         return caller
 
     async def log_in(self, peer: Peer, name: str, password: str) -> Caller:
-        """The user whose token the password is. Raises Failure."""
+        """The user whose token the password is."""
         if not self.are_needed:
             raise refusal(AUTH_NOT_ENABLED)
-        token = await self._authenticator.check(password)
-        if token is None or token.user != name:
-            # What is no user's name may be a secret that was typed in the wrong place.
-            is_user = name in self._authenticator.access().users
-            raise self._stranger(peer.caller._replace(user=name) if is_user else peer.caller, AUTH_FAILED)
-        return await self.caller(peer._replace(token=password))
+        found = await self._gate.decide(peer.caller, password, needs_news=False)
+        if isinstance(found, Caller) and found.token and found.user == name:
+            return found
+        if isinstance(found, Denial) and found.cause == Cause.NO_NEWS:
+            raise translated(found)
+        # A name that is no user's may be a secret that was typed in the wrong place.
+        named = peer.caller._replace(user=name) if name in self._gate.access().users else peer.caller
+        self._gate.refuse(named, Denial(Cause.TOKEN, AUTH_FAILED))
+        self.unauthenticated_calls += 1
+        raise refusal(AUTH_FAILED)
 
-    def denied(self, caller: Caller, operation: str, target: str, needed: str) -> Failure:
-        """Notes that a caller lacks a right."""
-        if caller.user in self._authenticator.access().users:
-            text = f"{operation} needs {needed}, which {caller.user} lacks{REMEDY}"
-            self._audit.note(caller, operation, target, Outcome.REFUSED, text)
-        else:  # The name is that of a certificate.
-            self._audit.note(caller, "connect", "", Outcome.REFUSED, no_user(caller.user))
-        return refusal(PERMISSION_DENIED)
+    @contextmanager
+    def kept(self, caller: Caller, need: Need) -> Iterator[None]:
+        """The block of a stream or a wait. It ends when the caller loses the right."""
+        try:
+            with self._gate.kept(caller, need):
+                yield
+        except Denied as denied:
+            if denied.denial.cause == Cause.ANONYMOUS:  # Clients retry after this status, and then log in.
+                raise Failure(Status.UNAVAILABLE, LOG_IN) from None
+            raise translated(denied.denial) from None
+        except Failure as failure:
+            # The engine refuses a revoked token first. Clients log in again only if they learn that reason.
+            denial = self._gate.denial(caller) if failure.code == Status.PERMISSION_DENIED else None
+            raise failure if denial is None else translated(denial) from None
 
-    def _stranger(self, caller: Caller, text: str) -> Failure:
-        """Notes that a caller has not shown who it is."""
-        self.strangers += 1
-        self._audit.note(caller, "connect", "", Outcome.REFUSED, text)
-        return refusal(text)
+    def _failure(self, denied: Denied) -> Failure:
+        self.unauthenticated_calls += denied.denial.cause in (Cause.ANONYMOUS, Cause.TOKEN)
+        return translated(denied.denial)

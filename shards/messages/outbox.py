@@ -8,7 +8,7 @@ from typing import Final
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
-from quorate.primitives.wire.records import count_answers
+from quorate.primitives.wire.records import count_answers, decode_answer
 from quorate.raftgroup.types import Message, MessageKind
 from quorate.router.wire.frames import AnswerWriter, FrameKind, encode_control
 from quorate.shards.messages.wire import (
@@ -65,7 +65,8 @@ class Outbox:
 
     __slots__ = (
         "_answer_count", "_answers", "_answers_early", "_beats", "_early_min", "_keepalives", "_last_group",
-        "_last_raft", "_last_section", "_node", "counts", "effects", "internal", "send",
+        "_last_raft", "_last_section", "_node", "counts", "effects", "internal", "over_quota",
+        "send",
     )
 
     def __init__(self, node: NodeId, answers_early: int, counts: Counts | None = None) -> None:
@@ -74,6 +75,8 @@ class Outbox:
         self._answers_early = self._early_min = answers_early
         self.send: Callable[[Effects], object] | None = None
         """Sends effects before the end of the round; None: everything waits until then."""
+        self.over_quota: Callable[[int, str], object] | None = None
+        """Takes the connection and the text of each refusal by a quota that a client of this node gets."""
         self.effects = Effects()
         self._beats: dict[NodeId, list[bytes]] = {}
         self._answers: dict[int, AnswerWriter] = {}
@@ -109,6 +112,8 @@ class Outbox:
                 self._answer_count += count_answers(answer)
                 if code >= REFUSALS:
                     self.counts.refused[code] += 1
+                if code == Code.QUOTA and self.over_quota is not None:
+                    self.over_quota(connection, decode_answer(answer).result.decode(errors="replace"))
 
     def answering(self) -> Iterable[int]:
         """The connections that this round answers."""

@@ -47,6 +47,10 @@ class DatabaseProcess:
         reports = () if roles.look is None or roles.role != STANDBY else roles.look.reports
         return any(one.id == roles.id and one.lag_ms > LAG_MS for one in reports)
 
+    @property
+    def relay_key(self) -> bytes:
+        return bytes.fromhex(json.loads(self._roles.settings.ports or "{}").get("key", ""))
+
     def others(self, service: str) -> list[tuple[str, str]]:
         roles = self._roles
         silent_ms = max(SILENT_MS, roles.settings.takeover_ms)

@@ -24,21 +24,23 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from quorate.router.addresses import numeric_address
-from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.links.network import host_of
 from quorate.router.tls.x509 import Certificate
+from quorate.shards.access.audit import Caller
+from quorate.shards.gate.connection_limits import ClientLimits
+from quorate.shards.gate.door import Door, Visit
+from quorate.shards.gate.gate import Denied, Gate
 from quorate.shards.monitoring.dashboard.console import Console
 from quorate.shards.monitoring.dashboard.pages import Pages
-from quorate.shards.monitoring.dashboard.permission import USER, Permission
+from quorate.shards.monitoring.dashboard.permission import VISIT
 from quorate.shards.monitoring.health import Check, checks, describe, is_ready, standby_checks, standby_text
 from quorate.shards.monitoring.measured import MeasuredNode, OnDatabase
 from quorate.shards.monitoring.metrics import exposition, standby_exposition
 from quorate.shards.process.faults import Contained, keep_running
-from quorate.shards.process.logs import log
 
 CONNECTIONS_MAX: Final = 64
-REST_S: Final = 2.0
-"""When there are that many, a new one takes the place of the one that has been silent for longest, if that is
-longer than this. Otherwise a few programs that say nothing could keep health checks away."""
+"""Only a connection on which a user's request is under way counts as authenticated. So a new connection takes
+the place of the one that has rested for longest, and silent programs cannot keep health checks away."""
 REQUEST_S: Final = 10.0
 """From the first byte of a request to the first byte of its answer."""
 IDLE_S: Final = 90.0
@@ -58,20 +60,24 @@ class HttpPort:
     """Serves the operators of one node."""
 
     def __init__(
-        self, node: MeasuredNode | None, hosts: Sequence[str], credentials: Credentials | None = None, *,
-        only_health: bool = False, dashboard: tuple[Console, Permission] | None = None,
+        self, node: MeasuredNode | None, hosts: Sequence[str], gate: Gate | None = None, *,
+        needs_tls: bool = False, only_health: bool = False, console: Console | None = None,
         standby: OnDatabase | None = None, conditions: Callable[[], Sequence[Check]] | None = None,
     ) -> None:
-        """``node``: None while it does not exist yet; then only health checks can be answered. ``hosts``: the
-        names of this computer. Requests for other names are refused, so that no web page can
-        have a browser ask here. Numeric addresses always work. ``credentials``: given to serve HTTPS, to
-        clients with a certificate. ``only_health``: has no page but the two health checks. ``dashboard``:
-        given to serve that, too. ``standby``: given instead of ``node`` by a process that may take over. It
-        has metrics, and says at ``/`` what it waits for. ``conditions``: given instead of both."""
+        """``node`` is None while it does not exist yet; then only health checks can be answered. ``hosts``
+        has the names of this host. Requests for other names are refused, so that no web page can have a
+        browser ask here. Numeric addresses always work.
+
+        With ``needs_tls`` the port serves HTTPS with the gate's credentials, to clients with a certificate.
+        With ``only_health`` it has only the two health checks. With a ``console`` it serves the dashboard.
+        A process that may take over gives ``standby`` instead of ``node``: it has metrics, and says at ``/``
+        what it waits for. ``conditions`` replaces both."""
         self._standby: Final = standby
         self._conditions: Final = conditions
         self._node: Final = node
-        self._credentials: Final = credentials
+        name = "the port for health checks" if only_health else "the admin endpoint"
+        self._door: Final = Door(gate or Gate(), name, ClientLimits(CONNECTIONS_MAX))
+        self._credentials: Final = self._door.gate.credentials if needs_tls else None
         self._config: Final = Config()
         self._config.errorlog = None  # Errors go to the node's own log.
         self._config.h11_max_incomplete_size = HEAD_BYTES_MAX
@@ -85,12 +91,11 @@ class HttpPort:
             routes.append(Route("/metrics", self._metrics))
         elif not only_health and standby is not None:
             routes += [Route("/metrics", self._standby_metrics), Route("/", self._standby_page)]
-        self._console: Final = None if dashboard is None else dashboard[0]
-        if dashboard is not None:
-            routes += Pages(*dashboard).routes
+        self._console: Final = console
+        if console is not None:
+            routes += Pages(console, self._door).routes
         self._app: Final = Guard(cast(App, Starlette(routes=routes)), hosts)
         self._open: Final[set[LimitedStream]] = set()
-        self._is_full = False
 
     @trio.lowlevel.enable_ki_protection
     async def run(self, listeners: Sequence[trio.abc.Listener[Any]]) -> None:
@@ -108,13 +113,11 @@ class HttpPort:
 
     @trio.lowlevel.enable_ki_protection
     async def _serve(self, accepted: trio.SocketStream) -> None:
-        if len(self._open) >= CONNECTIONS_MAX and not self._make_room():
-            if not self._is_full:
-                log.warning("the port for operators has too many connections", most=CONNECTIONS_MAX)
-            self._is_full = True
+        try:
+            visit = self._door.enter(Caller(host_of(accepted)), lambda denial: accepted.socket.close())
+        except Denied:
             accepted.socket.close()
             return
-        self._is_full = False
         context = WorkerContext(None)
         # hypercorn would keep a connection that the client has closed until it has been idle for long enough.
         stream = LimitedStream(accepted, context.terminated.set)
@@ -126,36 +129,30 @@ class HttpPort:
                 if self._credentials is not None:
                     tls = self._credentials.accepting
                     secured = trio.SSLStream(cast(Any, stream), tls, server_side=True, https_compatible=True)
-                app = ASGIWrapper(cast(Any, partial(self._identify, secured)))
+                app = ASGIWrapper(cast(Any, partial(self._handle, secured, visit)))
                 await TCPServer(app, self._config, context, ConnectionState({}), secured).run()
         finally:
+            self._door.leave(visit)
             self._open.discard(stream)
             stream.socket.close()
 
-    def _make_room(self) -> bool:
-        """Closes the connection that has been silent for longest. Returns False if none rests."""
-        resting = min(self._open, key=lambda stream: stream.active_s)
-        if trio.current_time() - resting.active_s < REST_S:
-            return False
-        self._open.discard(resting)
-        resting.socket.close()
-        return True
-
-    async def _identify(self, secured: Any, scope: Scope, receive: Receive, send: Send) -> None:
-        """Handles a request, with the name in the client's certificate."""
-        scope[USER] = ""
+    async def _handle(self, secured: Any, visit: Visit, scope: Scope, receive: Receive, send: Send) -> None:
+        """Handles a request, once the door knows the client's certificate."""
         if self._credentials is not None:
             try:
-                certificate = Certificate(secured.getpeercert(binary_form=True))
+                self._door.certify(visit, Certificate(secured.getpeercert(binary_form=True)))
             except ValueError as error:
                 text = f"your certificate cannot be read ({error}); create one with `quorate cert`\n"
                 await _plain(text, 403)(scope, receive, send)
                 return
-            if self._credentials.is_revoked(certificate):
-                await _plain(f"{REVOKED}\n", 403)(scope, receive, send)
+            except Denied as denied:
+                await _plain(f"{denied}\n", 403)(scope, receive, send)
                 return
-            scope[USER] = certificate.name
-        await self._app(scope, receive, send)
+        scope[VISIT] = visit
+        try:
+            await self._app(scope, receive, send)
+        finally:
+            self._door.doubt(visit)
 
     # --- Pages ----------------------------------------------------------------------------------------------
 
@@ -205,9 +202,7 @@ class LimitedStream:
         self.socket: Final = stream.socket
         self._ended: Final = ended
         self._stream: Final = stream
-        self.active_s = trio.current_time()
-        """When something was last received or sent."""
-        self._due_s = self.active_s + REQUEST_S
+        self._due_s = trio.current_time() + REQUEST_S
         self._is_asked = True
         """Whether a request has begun that has no answer yet. The first one must come at once."""
         self._receiving: trio.CancelScope | None = None
@@ -217,7 +212,6 @@ class LimitedStream:
         with trio.CancelScope(deadline=self._due_s) as self._receiving:
             data = await self._stream.receive_some(bytes_max)
             if data:
-                self.active_s = trio.current_time()
                 if not self._is_asked:
                     self._is_asked = True
                     self._due_s = trio.current_time() + REQUEST_S
@@ -233,8 +227,7 @@ class LimitedStream:
             self.socket.close()
             raise trio.BrokenResourceError("the client does not read")
         self._is_asked = False
-        self.active_s = trio.current_time()
-        self._due_s = self.active_s + IDLE_S
+        self._due_s = trio.current_time() + IDLE_S
         if self._receiving is not None:
             self._receiving.deadline = self._due_s
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol
 
 from quorate.shards.engine.engine import Engine
+from quorate.shards.gate.refused_clients import RefusedClients
 from quorate.shards.peers.queue import QueueStatistics
 from quorate.shards.process.cluster_access import ClusterAccess
-from quorate.shards.process.refused_clients import RefusedClients
 from quorate.shards.telemetry.counts import Durations
 
 
@@ -49,8 +49,8 @@ class EtcdClients(Protocol):
         """Those that were refused."""
 
     @property
-    def strangers(self) -> int:
-        """How many calls were refused because their clients did not show who they are."""
+    def unauthenticated_calls(self) -> int:
+        """Calls that were refused because the gate could not identify their callers."""
 
     @property
     def watches(self) -> int:
@@ -64,7 +64,7 @@ class GrpcCounts(NamedTuple):
     connections_max: int
     refused: int
     failed: int
-    strangers: int
+    unauthenticated_calls: int
     sessions: int
 
 
@@ -116,6 +116,10 @@ class OnDatabase(Protocol):
     @property
     def is_lagging(self) -> bool:
         """Whether it is a standby that would need long to take over."""
+
+    @property
+    def relay_key(self) -> bytes:
+        """The key with which standbys sign the addresses of the clients that they pass on to it."""
 
     def others(self, service: str) -> list[tuple[str, str]]:
         """The name of each other process that runs, and its address for a service such as ``etcd``."""

@@ -434,7 +434,7 @@ FAMILIES: Final = (
     Family(
         "etcd_calls_unauthenticated_total", "counter", ("address",),
         "Calls of clients of etcd that were refused because the client did not show who it is.",
-        _of_etcd(lambda clients: clients.strangers),
+        _of_etcd(lambda clients: clients.unauthenticated_calls),
     ),
     Family(
         "etcd_watches", "gauge", ("address",),
@@ -464,7 +464,7 @@ FAMILIES: Final = (
     Family(
         "grpc_calls_unauthenticated_total", "counter", (),
         "Calls of the gRPC API without a valid token or user.",
-        _of_grpc(lambda counts: counts.strangers),
+        _of_grpc(lambda counts: counts.unauthenticated_calls),
     ),
     Family(
         "grpc_sessions", "gauge", (),

@@ -28,8 +28,11 @@ from quorate.router.links.network import SYSTEM, Network, Poller
 from quorate.router.links.poller import SystemPoller
 from quorate.router.shardmap import NodeInfo
 from quorate.router.tls.certificates import Credentials
-from quorate.shards.access.audit import Audit, NoAudit
 from quorate.shards.engine.engine import Engine
+from quorate.shards.gate.cluster_news import ClusterNews
+from quorate.shards.gate.connection_limits import ClientLimits
+from quorate.shards.gate.door import Door
+from quorate.shards.gate.gate import Gate
 from quorate.shards.monitoring.measured import CertificateNews, MeasuredNode, OnDatabase
 from quorate.shards.node.driver import DirectWait, Driver, Waker
 from quorate.shards.node.expiry import tell_expired
@@ -58,7 +61,6 @@ from quorate.shards.ports.effects import TracedCall
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.ports.surroundings import Clock
 from quorate.shards.process.audit_file import AuditFile
-from quorate.shards.process.authenticator import Authenticator
 from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.process.config import (
     Address,
@@ -72,7 +74,6 @@ from quorate.shards.process.config import (
     reason_to_stop,
     text_address,
 )
-from quorate.shards.process.connection_limits import ClientLimits
 from quorate.shards.process.faults import keep_running
 from quorate.shards.process.logs import log
 from quorate.shards.process.tuning import GC_THRESHOLDS, raise_descriptor_limit
@@ -184,7 +185,9 @@ async def serve_operators(config: NodeConfig, standby: OnDatabase) -> None:
         if config.admin is not None:
             needed = credentials_of(config) if _admin_needs_tls(config, config.admin) else None
             hosts = host_names(config.advertise[0], config.admin[0])
-            nursery.start_soon(HttpPort(None, hosts, needed, standby=standby).run, admin)
+            gate = Gate(credentials=needed)
+            port = HttpPort(None, hosts, gate, needs_tls=needed is not None, standby=standby)
+            nursery.start_soon(port.run, admin)
         if config.health is not None:
             hosts = host_names(config.advertise[0], config.health[0])
             nursery.start_soon(HttpPort(None, hosts, only_health=True, standby=standby).run, health)
@@ -246,13 +249,15 @@ async def _run(
     peers.connections, follower.peers = mux, peers
     former = None if engine.shard_map is None else engine.shard_map.nodes.get(node)
     mux.has_moved = admission is not None if former is None else former.peer_address != own.peer_address
-    authenticator = Authenticator(partial(_access, engine))
     limits, database = _client_limits(config), opened.database
+    news = ClusterNews(engine.propose, waker.wake, lambda: None if engine.cluster is None else engine.timing)
+    gate = Gate(
+        partial(_access, engine), news=news, audit=audit, credentials=credentials,
+        relay_key=b"" if database is None else database.relay_key,
+    )
     clients = ClientServer(
-        engine, node=node, boot_id=boot_id, wake=waker.wake, transfer=platform.network, poller=poller,
-        clients_max=limits.all, credentials=credentials, per_address_max=limits.per_address,
-        per_user_max=limits.per_user, audit=NoAudit() if audit is None else audit,
-        authenticator=authenticator,
+        engine, Door(gate, "this node", limits), node=node, boot_id=boot_id, wake=waker.wake,
+        transfer=platform.network, poller=poller, is_peer=mux.is_peer,
         refusal=None if database is None else Rollbacks(engine, database.client_is_ahead).refusal,
     )
     running = RunningNode(
@@ -273,8 +278,8 @@ async def _run(
         from quorate.shards.node.grpc_port import GrpcPort  # which other nodes need not load
 
         grpc = GrpcPort(
-            engine, running.address, running.ready, clients.connect, authenticator, poller, credentials,
-            NoAudit() if audit is None else audit, limits,
+            engine, running.address, running.ready, clients.connect, poller=poller,
+            door=Door(gate, "the port for gRPC", limits),
         )
     certificates = CertificateNews([], {})
     measured = MeasuredNode(
@@ -282,11 +287,8 @@ async def _run(
         None if grpc is None else grpc.counts, database,
     )
     itself.begin(measured)
-    ports = _http_ports(config, measured, credentials, clients, authenticator)
-    gateways = _gateways(
-        config, measured, credentials, clients, authenticator, random, poller, waker.soon,
-        NoAudit() if audit is None else audit, limits,
-    )
+    ports = _http_ports(config, measured, clients)
+    gateways = _gateways(config, measured, clients, random=random, poller=poller, soon=waker.soon)
     measured.etcd.update(
         (address_text(address), gateway)
         for (address, _), gateway in zip(config.etcd, gateways, strict=True)
@@ -311,6 +313,7 @@ async def _run(
                                 after = running.ready if port is grpc and database is not None else None
                                 nursery.start_soon(_serve_port, port.run, listeners, after)
                         nursery.start_soon(driver.run, syncer)
+                        nursery.start_soon(keep_running, "ending the work of refused callers", gate.run)
                         nursery.start_soon(
                             keep_running, "looking for a new administrator", take_tokens, config.data,
                             running.cluster,
@@ -319,7 +322,7 @@ async def _run(
                             hosts = config.advertise[0], config.cluster[config.name][0]
                             nursery.start_soon(
                                 keep_running, "reading the certificates", follow_files, credentials, hosts,
-                                (clients, mux), certificates,
+                                (gate, mux), certificates,
                             )
                         if opened.space is not None:
                             nursery.start_soon(
@@ -402,8 +405,7 @@ def _admin_needs_tls(config: NodeConfig, admin: Address) -> bool:
 
 
 def _http_ports(
-    config: NodeConfig, node: MeasuredNode, credentials: Credentials | None, clients: ClientServer,
-    authenticator: Authenticator,
+    config: NodeConfig, node: MeasuredNode, clients: ClientServer
 ) -> tuple[HttpPort | None, HttpPort | None]:
     """The port for operators, and the one for health checks. Their libraries take time and memory, so they
     are loaded only for them. The first needs no TLS at an address that only this computer reaches. The second
@@ -411,16 +413,16 @@ def _http_ports(
     if config.admin is None and config.health is None:
         return None, None
     from quorate.shards.monitoring.dashboard.console import Console
-    from quorate.shards.monitoring.dashboard.permission import Permission
     from quorate.shards.monitoring.http_port import HttpPort, host_names
 
     known = config.name, config.advertise[0], config.cluster[config.name][0]
     admin = health = None
     if config.admin is not None:
-        needed = credentials if _admin_needs_tls(config, config.admin) else None
-        permission = Permission(authenticator.access, authenticator.check)
-        dashboard = Console(node, address_text(config.advertise), clients.connect), permission
-        admin = HttpPort(node, host_names(*known, config.admin[0]), needed, dashboard=dashboard)
+        admin = HttpPort(
+            node, host_names(*known, config.admin[0]), clients.door.gate,
+            needs_tls=_admin_needs_tls(config, config.admin),
+            console=Console(node, address_text(config.advertise), clients.connect),
+        )
     if config.health is not None:
         health = HttpPort(node, host_names(*known, config.health[0]), only_health=True)
     return admin, health
@@ -440,9 +442,8 @@ def _etcd_services(config: NodeConfig) -> dict[str, str]:
 
 
 def _gateways(
-    config: NodeConfig, node: MeasuredNode, credentials: Credentials | None, clients: ClientServer,
-    authenticator: Authenticator, random: Random, poller: Poller, soon: Soon, audit: Audit,
-    limits: ClientLimits,
+    config: NodeConfig, node: MeasuredNode, clients: ClientServer, *, random: Random, poller: Poller,
+    soon: Soon,
 ) -> list[Gateway]:
     """Those that serve clients of etcd. What they need is loaded only for them."""
     if not config.etcd:
@@ -451,8 +452,9 @@ def _gateways(
 
     return [
         Gateway(
-            node, address_text(config.advertise), namespace, clients.connect, authenticator, random, poller,
-            credentials, soon, audit, limits, config.etcd_settings,
+            node, address_text(config.advertise), namespace, clients.connect, random=random, poller=poller,
+            soon=soon, settings=config.etcd_settings,
+            door=Door(clients.door.gate, "the port for etcd", clients.door.limits),
         )
         for _, namespace in config.etcd
     ]

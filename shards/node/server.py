@@ -3,30 +3,29 @@
 If a client breaks the protocol, its own connection is closed, and nothing else is affected.
 
 A connection has no task of its own, since that would cost more than all the rest: the node's poller calls
-back for what arrives. A task runs only while it has to wait for something else: a TLS handshake, the check of
-a token, or a client that does not read.
+back for what arrives. A task runs only while it has to wait for something else: the gate, or a client that
+does not read.
 """
 
 from __future__ import annotations
 
-import math
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Any, Final, NoReturn, Protocol
+from typing import Any, Final, Protocol
 
 import trio
 
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.wire.ids import NodeId
 from quorate.router.interrupts import uninterrupted
-from quorate.router.links.dialing import limit_silence, plain_reason
+from quorate.router.links.dialing import limit_silence
 from quorate.router.links.link import ByteLink, LinkLost, SocketLink
 from quorate.router.links.memorylink import memory_pair
 from quorate.router.links.network import SYSTEM, Poller, Transfer
-from quorate.router.links.tlslink import TlsTransfer, accept_secured
+from quorate.router.links.tlslink import TlsTransfer
 from quorate.router.shardmap import ShardMap
-from quorate.router.tls.certificates import REVOKED, Credentials
+from quorate.router.tls.certificates import REVOKED
 from quorate.router.tls.tlssession import TlsSession
 from quorate.router.wire.connection import (
     CAPABILITIES,
@@ -35,6 +34,7 @@ from quorate.router.wire.connection import (
     Hello,
     NoCommonVersion,
     Role,
+    State,
     Welcome,
     decode_hello,
     encode_refused,
@@ -42,31 +42,22 @@ from quorate.router.wire.connection import (
     negotiate,
 )
 from quorate.router.wire.frames import FrameKind, encode_control
-from quorate.shards.access.audit import Audit, Caller, NoAudit, Outcome
-from quorate.shards.access.control import DENIED, NO_TOKEN, TOKEN_ENDED, no_user
-from quorate.shards.node.cluster_news import ClusterNews
-from quorate.shards.process.accepting import accept_all
-from quorate.shards.process.authenticator import Authenticator
-from quorate.shards.process.connection_limits import ConnectionLimit, counted_host
+from quorate.shards.access.audit import Caller
+from quorate.shards.access.control import DENIED
+from quorate.shards.access.standing import BAD_TOKEN, Cause, Denial
+from quorate.shards.gate.connection_limits import UNREAD_BYTES_MAX, UNREAD_S
+from quorate.shards.gate.door import Door, Entrance, Visit
+from quorate.shards.gate.gate import ITSELF, Denied
+from quorate.shards.gate.on_behalf import introduced
 from quorate.shards.process.faults import Contained
 from quorate.shards.process.logs import log
-from quorate.shards.process.on_behalf import ON_BEHALF, narrowed
-from quorate.shards.process.refused_clients import RefusedClients
-from quorate.shards.system.timing import Timing
 
-HANDSHAKE_S: Final = 5.0
-"""A client has this long for its greeting, the TLS handshake included."""
 CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
 """If a client leaves more answers than this unread, its connection is closed."""
-UNREAD_BYTES_MAX: Final = 1 << 20
-"""If a client leaves more answers than this unread, the node stops reading its requests."""
-UNREAD_S: Final = 40.0
-"""If it then reads none of them for this time, its connection is closed."""
 _WHAT: Final = "a client's connection"
-EXPIRY_S: Final = 1.0
-"""How often the node looks for tokens that have expired."""
-NO_NEWS: Final = "the node has no news from the cluster's leader, so it does not know the present users"
 _GOODBYE: Final = encode_control(FrameKind.GOODBYE, ["the node is stopping"])
+_CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "protocol"}
+"""The protocol's code for each denial that is not ``DENIED``."""
 
 
 class Inbox(Protocol):
@@ -75,13 +66,6 @@ class Inbox(Protocol):
     @property
     def shard_map(self) -> ShardMap | None:
         """The shard map; None before the cluster has formed."""
-
-    @property
-    def timing(self) -> Timing:
-        """This node's election timeout."""
-
-    def propose(self, record: bytes, answered: Callable[[int, bytes], object]) -> None:
-        """Sends a request of the node itself to group 0."""
 
     def client_opened(self, connection: int, caller: Caller) -> None:
         """A client's handshake is complete."""
@@ -93,37 +77,22 @@ class Inbox(Protocol):
         """A client's connection is closed."""
 
 
-_NO_AUDIT: Final = NoAudit()
-_LOCAL: Final = Caller("", is_trusted=True)
-"""A client in this process."""
-
-
 class _Client:
     """A connection from its beginning to its end."""
 
-    __slots__ = (
-        "address", "caller", "connection", "link", "name", "protocol", "session", "token", "until", "user",
-    )
+    __slots__ = ("check", "connection", "link", "name", "protocol", "session", "visit")
 
-    def __init__(
-        self, connection: int, link: ByteLink, caller: Caller, until: float, address: str, user: str,
-        session: TlsSession | None,
-    ) -> None:
+    def __init__(self, connection: int, link: ByteLink, visit: Visit, session: TlsSession | None) -> None:
         self.connection: Final = connection
         self.link: Final[ByteLink] = link
         self.protocol: Final = Connection(Role.NODE)
-        self.caller: Final = caller
-        self.until: Final = until
-        """The time when the greeting must be complete."""
-        self.address: Final = address
-        """The address and the user under which the connection is counted; empty if it is not."""
-        self.user = user
+        self.visit: Final = visit
         self.session: Final = session
         """Its end of the TLS connection; None without TLS."""
         self.name = ""
         """What the client calls itself."""
-        self.token = ""
-        """The id of the token that it has shown."""
+        self.check: trio.CancelScope | None = None
+        """Ends the wait for the gate, so that a closed connection leaves no task behind."""
 
 
 @uninterrupted
@@ -131,61 +100,45 @@ class ClientServer:
     """All client connections of a node."""
 
     def __init__(
-        self, engine: Inbox, *, node: NodeId, boot_id: bytes, clients_max: int, wake: Callable[[], None],
-        handshake_s: float = HANDSHAKE_S, unread_s: float = UNREAD_S, transfer: Transfer = SYSTEM,
-        poller: Poller | None = None, capabilities: Capabilities = CAPABILITIES,
-        credentials: Credentials | None = None, per_address_max: int | None = None,
-        per_user_max: int | None = None, audit: Audit = _NO_AUDIT,
-        authenticator: Authenticator | None = None, refusal: Callable[[Hello], str] | None = None,
+        self, engine: Inbox, door: Door, *, node: NodeId, boot_id: bytes, wake: Callable[[], None],
+        unread_s: float = UNREAD_S, transfer: Transfer = SYSTEM, poller: Poller | None = None,
+        capabilities: Capabilities = CAPABILITIES, refusal: Callable[[Hello], str] | None = None,
+        is_peer: Callable[[str], bool] = lambda host: False,
     ) -> None:
         """``wake`` tells the engine's driver that there is something in the inbox. ``transfer`` reads and
         writes accepted connections, and ``poller`` polls them after the handshake. ``capabilities`` has the
-        protocol versions and features that the node offers. With ``credentials``, clients need TLS.
-        ``per_address_max`` and ``per_user_max`` limit the connections from an address, and those with a
-        user's certificate; None: only ``clients_max`` does. ``authenticator`` checks tokens; without one,
-        they are ignored. ``refusal`` says why a client is not served for now, or is empty."""
+        protocol versions and features that the node offers. ``refusal`` says why a client is not served for
+        now, or is empty. ``is_peer`` says whether another node is connected from a host."""
         self._engine: Final = engine
+        self.door: Final = door
         self._node: Final = node
         self._boot_id: Final = boot_id
-        self._clients_max: Final = clients_max
         self._wake: Final = wake
-        self._handshake_s: Final = handshake_s
         self._unread_s: Final = unread_s
         self._transfer: Final = transfer
         self._poller: Final = poller
         self._capabilities: Final = capabilities
-        self._credentials: Final = credentials
-        self._audit: Final = audit
-        self._authenticator: Final = authenticator
         self._refusal: Final = refusal
-        self._news: Final = ClusterNews(engine.propose, wake)
-        self._addresses: Final = ConnectionLimit(per_address_max)
-        self._users: Final = ConnectionLimit(per_user_max)
-        self._securing = 0
-        """Connections in their TLS handshake."""
+        self._is_peer: Final = is_peer
         self._clients: Final[dict[int, _Client]] = {}
         """Connections after their handshake, until the node ends them."""
         self._open: Final[dict[int, _Client]] = {}
         """All connections that are not closed."""
-        self._greeting: Final[dict[int, _Client]] = {}
-        """Connections in their handshake."""
-        self._greeting_timer = trio.CancelScope()
-        """Ends when the first of them may be late."""
         self._next = 0
         self._last_welcome: tuple[Welcome | None, bytes] = None, b""
         """The last greeting and its frame: most clients get the same."""
-        self.refused: Final = RefusedClients()
+        self.refused: Final = door.refused
         self._nursery: trio.Nursery | None = None
 
     @property
     def connections(self) -> int:
         """Number of open connections, including those in their handshake."""
-        return len(self._open) + self._securing
+        return self.door.connections
 
     @property
     def clients_max(self) -> int:
         """How many connections there may be."""
-        return self._clients_max
+        return self.door.limits.all
 
     def name_of(self, connection: int) -> str:
         """What a client calls itself; empty if its connection is closed."""
@@ -216,12 +169,6 @@ class ClientServer:
                 else:
                     client.link.finish()
 
-    def drop_revoked(self) -> None:
-        """Closes the connections whose certificates were revoked meanwhile."""
-        for client in list(self._open.values()):
-            if client.session is not None and client.session.is_revoked:
-                self._deny(client, REVOKED)
-
     # --- Tasks --------------------------------------------------------------------------------------
 
     async def run(
@@ -230,45 +177,17 @@ class ClientServer:
     ) -> None:
         """Serves until cancelled, then sends GOODBYE to every client and closes ``listeners``. There may be
         none: :meth:`connect` works without them, once ``task_status`` is started."""
-        plain_poller = self._poller if self._credentials is None else None
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             task_status.started()
             try:
-                for listener in listeners:
-                    nursery.start_soon(accept_all, listener, plain_poller, self._accept)
-                if self._authenticator is not None:
-                    nursery.start_soon(self._end_expired, self._authenticator)
-                await self._end_silent()
+                await self.door.run(listeners, Entrance(self._accept, _refusal, self._transfer, self._poller))
             finally:
                 self._nursery = None
                 for client in list(self._open.values()):
                     self._close(client)
 
-    async def _end_silent(self) -> NoReturn:
-        """Ends connections whose greeting is late."""
-        while True:
-            first = min((client.until for client in self._greeting.values()), default=math.inf)
-            self._greeting_timer = trio.CancelScope(deadline=first)
-            with self._greeting_timer:
-                await trio.sleep_forever()
-            now = trio.current_time()
-            for client in [client for client in self._greeting.values() if client.until <= now]:
-                with Contained(_WHAT, partial(self._close, client)):
-                    self._refuse_protocol(
-                        client, ProtocolError(f"the client sent no HELLO within {self._handshake_s:g} s")
-                    )
-
-    async def _end_expired(self, authenticator: Authenticator) -> NoReturn:
-        """Ends the connections of tokens that have expired meanwhile."""
-        while True:
-            await trio.sleep(EXPIRY_S)
-            if authenticator.access().expires:
-                for client in list(self._open.values()):
-                    if client.token and authenticator.has_expired(client.token):
-                        self._deny(client, f"the token {TOKEN_ENDED}")
-
-    def connect(self, caller: Caller = _LOCAL) -> ByteLink:
+    def connect(self, caller: Caller = ITSELF) -> ByteLink:
         """Opens a connection inside this process, without a network, and returns the client's end. Raises
         ConnectionRefusedError if the server is not running. ``caller``: for whom; may do everything by
         default."""
@@ -276,7 +195,7 @@ class ClientServer:
             raise ConnectionRefusedError("the node is not running")
         near, far = memory_pair(far_bytes_max=CLIENT_QUEUE_BYTES_MAX)
         self._start(far.close, far.run)
-        self._serve(far, caller)
+        self._serve_inside(far, caller)
         return near
 
     def serve(self, connected: socket.socket) -> None:
@@ -288,7 +207,7 @@ class ClientServer:
             raise ConnectionRefusedError("the node is not running")
         stream = trio.SocketStream(trio.socket.from_stdlib_socket(connected))
         limit_silence(stream)
-        self._serve(self._link(stream, self._transfer))
+        self._serve_inside(self._link(stream, self._transfer), ITSELF)
 
     def _link(self, stream: Any, transfer: Transfer) -> SocketLink:
         link = SocketLink(
@@ -297,86 +216,30 @@ class ClientServer:
         )
         return link
 
-    def _accept(self, stream: Any, host: str) -> None:
-        if self._nursery is None:  # The node stops.
-            stream.socket.close()
-            return
-        address = counted_host(host)
-        if not self._addresses.take(address):
-            text = f"{address} already has {self._addresses.most} connections to this node"
-            self._audit.note(Caller(host), "connect", "", Outcome.REFUSED, text)
-            link = self._link(stream, self._transfer)
-            self._refuse(link, text, tell=self._credentials is None)
-        elif self._credentials is None:
-            self._serve(self._link(stream, self._transfer), Caller(host), address=address)
-        elif self.connections >= self._clients_max:
-            self._addresses.release(address)
-            self._refuse(self._link(stream, self._transfer), self._too_many(), tell=False)
-        else:
-            self._securing += 1
-            self._start(stream.socket.close, self._secure, stream, host, address, self._credentials)
+    def _accept(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
+        session = transfer.session if isinstance(transfer, TlsTransfer) else None
+        self._serve(self._link(stream, transfer), visit, session)
 
-    async def _secure(self, stream: Any, host: str, address: str, credentials: Credentials) -> None:
-        """Shakes hands over TLS, and serves the client. ``address`` is what the connection is counted under.
-        """
-        until = trio.current_time() + self._handshake_s
+    def _serve_inside(self, link: ByteLink, caller: Caller) -> None:
         try:
-            transfer = await accept_secured(
-                stream, self._transfer, credentials, self._handshake_s,
-                refused=_encode_refusal, accepts_tokens=True,
-            )
-        except BaseException as error:
-            self._addresses.release(address)
-            if not isinstance(error, OSError):
-                raise
-            reason = plain_reason(error)
-            self._audit.note(Caller(host), "connect", "", Outcome.REFUSED, reason)
-            self.refused.note_failed(host, reason)
-            return
-        finally:
-            self._securing -= 1
-        if self._nursery is None:  # The node stops.
-            self._addresses.release(address)
-            stream.socket.close()
-            return
-        link = self._link(stream, transfer)
-        if not isinstance(transfer, TlsTransfer):
-            self._serve(link, Caller(host), until, address)
-            return
-        certificate = transfer.session.certificate
-        user = "" if certificate is None else certificate.name
-        is_node = certificate is not None and certificate.is_for_servers
-        caller = Caller(host, user, is_trusted=is_node, needs_token=certificate is None)
-        if self._users.take(user):
-            self._serve(link, caller, until, address, user, transfer.session)
-            return
-        self._addresses.release(address)
-        text = self._too_many_of(user)
-        self._audit.note(Caller(host, user), "connect", "", Outcome.REFUSED, text)
-        self._refuse(link, text)
+            visit = self.door.enter(caller, lambda denial: link.close())
+        except Denied as denied:
+            link.send(_refusal(denied.denial))
+            link.close()
+        else:
+            self._serve(link, visit, None)
 
     # --- One connection ---------------------------------------------------------------------------------
 
-    def _serve(
-        self, link: ByteLink, caller: Caller = _LOCAL, until: float = math.inf, address: str = "",
-        user: str = "", session: TlsSession | None = None,
-    ) -> None:
-        """Serves a client until the connection ends. See :class:`_Client` for the arguments."""
-        until = min(until, trio.current_time() + self._handshake_s)
-        client = _Client(self._next, link, caller, until, address, user, session)
-        if len(self._open) >= self._clients_max:
-            self._release(client)
-            self._refuse(link, self._too_many())
-            return
+    def _serve(self, link: ByteLink, visit: Visit, session: TlsSession | None) -> None:
+        """Serves a client until the connection ends."""
+        client = self._open[self._next] = _Client(self._next, link, visit, session)
         self._next += 1
-        self._open[client.connection] = self._greeting[client.connection] = client
-        if until < self._greeting_timer.deadline:
-            self._greeting_timer.deadline = until
-        self._receive(client)
-
-    def _release(self, client: _Client) -> None:
-        self._addresses.release(client.address)
-        self._users.release(client.user)
+        visit.end = partial(self._deny, client)
+        if self._nursery is None:  # The node stops.
+            self._close(client)
+        else:
+            self._receive(client)
 
     def _receive(self, client: _Client) -> None:
         """Handles what arrives from now on."""
@@ -413,41 +276,33 @@ class ClientServer:
         connection, link = client.connection, client.link
         if self._open.pop(connection, None) is None:
             return
-        self._greeting.pop(connection, None)
+        if client.check is not None:
+            client.check.cancel()
         is_served = self._clients.pop(connection, None) is not None
         if is_served and client.protocol.is_open and not link.is_lost:
             link.send(client.protocol.sending(_GOODBYE))
         self._engine.client_closed(connection)
         self._wake()
         link.close()
-        self._release(client)
+        self.door.leave(client.visit)
 
-    def _take(self, client: _Client, data: bytes, checked: Hello | None = None) -> bool:
-        """Handles received data, after a greeting whose token was checked meanwhile. Returns False if nothing
-        more shall be received for now."""
-        link, protocol, authenticator = client.link, client.protocol, self._authenticator
+    def _take(self, client: _Client, data: bytes, greet: Callable[[], None] | None = None) -> bool:
+        """Handles received data, after ``greet`` has answered a greeting that waited for the gate. Returns
+        False if nothing more shall be received for now."""
+        link, protocol = client.link, client.protocol
         try:
-            if checked is not None:
-                self._greet(client, checked)
+            if greet is not None:
+                greet()
             for kind, payload in protocol.receive(data):
                 if kind != FrameKind.HELLO:
                     self._engine.client_frame(client.connection, kind, payload)
-                    continue
-                hello = decode_hello(payload)
-                if authenticator is not None and self._must_check(authenticator, client, hello.token):
-                    self._start(partial(self._close, client), self._check, authenticator, client, hello)
+                elif not self._identify(client, decode_hello(payload)):
                     return False
-                self._greet(client, hello)
         except ProtocolError as error:
             self._refuse_protocol(client, error)
             return False
-        except _Denied as refusal:
-            self._deny(client, str(refusal))
-            return False
-        except _TooMany as refusal:
-            self._audit.note(client.caller, "connect", "", Outcome.REFUSED, str(refusal))
-            self._refuse(link, str(refusal))
-            self._close(client)
+        except Denied as denied:
+            self._deny(client, denied.denial)
             return False
         except _NotServing as refusal:
             link.send(protocol.sending(encode_refused("unavailable", str(refusal))))
@@ -459,11 +314,10 @@ class ClientServer:
             return False
         return True
 
-    def _deny(self, client: _Client, reason: str) -> None:
-        """Ends the connection of a client that has not shown whose it is, or cannot show it any more."""
-        self._audit.note(client.caller, "connect", "", Outcome.REFUSED, reason)
-        self.refused.note_failed(client.caller.address, reason, client.caller.user)
-        client.link.send(client.protocol.sending(encode_refused(DENIED, reason)))
+    def _deny(self, client: _Client, denial: Denial) -> None:
+        """Ends a connection that the gate refuses."""
+        if client.protocol.state is not State.CLOSED:
+            client.link.send(client.protocol.sending(_refusal(denial)))
         self._close(client)
 
     def _start(
@@ -479,28 +333,30 @@ class ClientServer:
         with Contained(_WHAT, end):
             await work(*arguments)
 
-    def _must_check(self, authenticator: Authenticator, client: _Client, token: str) -> bool:
-        """Whether a greeting needs more than a look: a new token, or the node's first news of the cluster."""
-        if token and not token.startswith(ON_BEHALF) and authenticator.recall(token) is None:
-            return True
-        # Without users there is nothing to miss: an operator can look at a node that has no leader.
-        has_users = bool(authenticator.access().users)
-        is_own = client.caller is _LOCAL
-        return has_users and not (self._news.have_come or is_own or self._engine.shard_map is None)
+    def _identify(self, client: _Client, hello: Hello) -> bool:
+        """Asks the gate about a greeting, and answers it. False: a task does so, once the gate can tell."""
+        visit, gate = client.visit, self.door.gate
+        # Without TLS the peer port trusts every host too, so a peer's host is all the proof that there is.
+        is_from_node = bool(hello.caller_address) and gate.credentials is None and self._is_peer(
+            visit.shown.address
+        )
+        visit.shown, token = introduced(visit.shown, hello, is_from_node)
+        found = gate.look(visit.shown, token)
+        if found is None:
+            client.check = trio.CancelScope()
+            self.door.weigh(visit, client.protocol.buffered_bytes)
+            self._start(partial(self._close, client), self._check, client, client.check, hello, token)
+            return False
+        self._greet(client, hello, token, found)
+        return True
 
-    async def _check(self, authenticator: Authenticator, client: _Client, hello: Hello) -> None:
-        """Checks the token of a greeting, and goes on with the connection."""
-        is_known = self._news.have_come and (not hello.token or authenticator.knows(hello.token))
-        engine = self._engine
-        if not is_known and engine.shard_map is not None and not await self._news.catch_up(engine.timing):
-            if client.connection in self._open:
-                client.link.send(client.protocol.sending(encode_refused("unavailable", NO_NEWS)))
-                self._close(client)
-            return
-        if authenticator.knows(hello.token):
-            await authenticator.check(hello.token, client.caller.address)
-        if client.connection in self._open and self._take(client, b"", hello):
-            self._receive(client)
+    async def _check(self, client: _Client, scope: trio.CancelScope, hello: Hello, token: str) -> None:
+        """Waits for the gate, and goes on with the connection."""
+        with scope:
+            found = await self.door.gate.decide(client.visit.shown, token)
+            greet = partial(self._greet, client, hello, token, found)
+            if client.connection in self._open and self._take(client, b"", greet):
+                self._receive(client)
 
     async def _drain(self, client: _Client) -> None:
         """Waits until a client has read its answers, and goes on with the connection. Closes it if the client
@@ -517,60 +373,30 @@ class ClientServer:
             self._receive(client)
 
     def _refuse_protocol(self, client: _Client, error: ProtocolError) -> None:
-        self.refused.note_failed(client.caller.address, str(error), client.caller.user)
+        self.refused.note_failed(client.visit.shown.address, str(error), client.visit.shown.user)
         code = "version" if isinstance(error, NoCommonVersion) else "protocol"
         client.link.send(encode_refused(code, str(error)))
         self._close(client)
 
-    def _greet(self, client: _Client, hello: Hello) -> None:
-        """Answers a greeting whose token was checked, if it has one."""
-        caller, shard_map = client.caller, self._engine.shard_map
+    def _greet(self, client: _Client, hello: Hello, token: str, found: Caller | Denial) -> None:
+        """Answers a greeting with what the gate has found."""
+        visit, shard_map = client.visit, self._engine.shard_map
         if shard_map is None:  # Nor does the node know any tokens.
             raise _NotServing("the cluster has not formed yet")
-        if self._authenticator is not None:
-            caller = self._identified(self._authenticator, caller, hello.token)
-            client.token = caller.token
-            if client.address and caller.user != client.user:  # The token's user counts.
-                if not self._users.take(caller.user):
-                    raise _TooMany(self._too_many_of(caller.user))
-                self._users.release(client.user)
-                client.user = caller.user
-        elif caller.needs_token:
-            raise _Denied(NO_TOKEN)
+        if isinstance(found, Denial):
+            raise self.door.refuse(visit, found, token)
+        if token and not found.token:
+            log.warning(
+                "client served although access control would refuse it", host=found.address,
+                reason=BAD_TOKEN.text,
+            )
+        self.door.admit(visit, found, visit.end)
         if self._refusal is not None and (reason := self._refusal(hello)):
             raise _NotServing(reason)
         self._welcome(client, hello, shard_map)
-        self._engine.client_opened(client.connection, caller)
-        del self._greeting[client.connection]
+        self._engine.client_opened(client.connection, found)
         if client.session is not None:
             client.session.trust()
-
-    def _identified(self, authenticator: Authenticator, caller: Caller, text: str) -> Caller:
-        """The caller with the user of the token. Raises :class:`_Denied` if there is no such user, and access
-        control is on or the client has no certificate either."""
-        if text.startswith(ON_BEHALF):
-            caller, text = narrowed(caller, text), ""
-        if caller.token:  # Another port has checked the secret. The engine checks that it is not revoked.
-            if authenticator.has_expired(caller.token):
-                raise _Denied(f"the token {TOKEN_ENDED}")
-            return caller
-        access, token = authenticator.access(), authenticator.recall(text) if text else None
-        if token is not None:
-            return caller._replace(user=token.user, token=token.id, is_trusted=False)
-        if text:
-            reason = (
-                "the token is not valid: it has expired or was revoked, is cut off, or belongs to another "
-                "cluster; `quorate token create` makes a new one"
-            )
-            if access.is_on or caller.needs_token:
-                raise _Denied(reason)
-            log.warning("client served although access control would refuse it", host=caller.address,
-                        reason=reason)
-        if caller.needs_token:
-            raise _Denied(NO_TOKEN)
-        if access.is_on and not caller.is_trusted and access.grants_of(caller.user) is None:
-            raise _Denied(no_user(caller.user))
-        return caller
 
     def _welcome(self, client: _Client, hello: Hello, shard_map: ShardMap) -> None:
         protocol = client.protocol
@@ -585,32 +411,12 @@ class ClientServer:
         client.name = hello.name
         self._clients[client.connection] = client
 
-    def _too_many(self) -> str:
-        return f"the node already has {self._clients_max} clients"
 
-    def _too_many_of(self, user: str) -> str:
-        return f"{user!r} already has {self._users.most} connections to this node"
-
-    def _refuse(self, link: ByteLink, text: str, *, tell: bool = True) -> None:
-        """Refuses a connection since there are too many. Before a TLS handshake the client is not told: that
-        would cost as much as serving it."""
-        self.refused.note_crowded(text)
-        if tell:
-            link.send(encode_refused("overloaded", text))
-        link.close()
-
-
-def _encode_refusal(reason: str) -> bytes:
-    """The frame for a client that is refused after its TLS handshake, or for want of one."""
-    return encode_refused(DENIED if reason == REVOKED else "protocol", reason)
-
-
-class _Denied(Exception):
-    """The client has not shown that it belongs to a user."""
-
-
-class _TooMany(Exception):
-    """The user has as many connections as it may."""
+def _refusal(denial: Denial) -> bytes:
+    """The frame for a client that the gate refuses."""
+    if denial.cause == Cause.CERTIFICATE and denial.text != REVOKED:  # No other token would help.
+        return encode_refused("protocol", denial.text)
+    return encode_refused(_CODES.get(denial.cause, DENIED), denial.text)
 
 
 class _NotServing(Exception):

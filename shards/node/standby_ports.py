@@ -1,5 +1,7 @@
 """A standby's ports for clients. It passes their connections on to the active process, byte for byte.
 
+The active process's gate judges each caller. A label before the first byte tells it the caller's address.
+
 A connection is accepted only once the active process has answered. Until then it waits in the listener's
 queue, and the node gets that listener if this process takes over. So programs that start during a takeover
 wait for it. And clients of gRPC stay connected to a standby: if it refused them, they would wait up to two
@@ -11,7 +13,7 @@ from __future__ import annotations
 import json
 import math
 import resource
-from collections import Counter
+import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -20,12 +22,16 @@ import trio
 
 from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
+from quorate.shards.access.audit import Caller
 from quorate.shards.database.journal import Report
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
+from quorate.shards.gate.connection_limits import ClientLimits
+from quorate.shards.gate.door import Door
+from quorate.shards.gate.gate import Denied, Gate
+from quorate.shards.gate.relayed import label_of
 from quorate.shards.peers.mux import is_wildcard
 from quorate.shards.process.certificate import hosts_of, is_named
 from quorate.shards.process.config import Address, NodeConfig, StartError, address_text, text_address
-from quorate.shards.process.connection_limits import counted_host
 from quorate.shards.process.logs import log
 
 LOOK_S: Final = 0.05
@@ -48,16 +54,19 @@ def describe_ports(config: NodeConfig) -> str:
     for name, (host, port) in _services(config).items():
         ports[name] = address_text((config.advertise[0] if is_wildcard(host) else host, port))
     ports["clients"] = address_text(config.advertise)
+    for address, namespace in config.etcd_settings.advertise:
+        ports[f"advertised etcd {namespace}".strip()] = address_text(address)
     try:
-        return json.dumps({"ports": ports, "hosts": None if config.tls is None else hosts_of(config.tls)})
+        hosts = None if config.tls is None else hosts_of(config.tls)
     except ValueError as error:
         raise StartError(str(error)) from error
+    return json.dumps({"ports": ports, "hosts": hosts, "key": secrets.token_hex(16)})
 
 
 class StandbyPorts(SystemNetwork):
     """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
 
-    __slots__ = ("_config", "_listeners", "_most", "_own", "_passed", "_roles", "_warned")
+    __slots__ = ("_config", "_door", "_listeners", "_own", "_roles", "_warned")
 
     def __init__(self, config: NodeConfig, roles: Roles) -> None:
         self._config: Final = config
@@ -65,10 +74,9 @@ class StandbyPorts(SystemNetwork):
         self._own: Final[dict[str, str]] = json.loads(roles.settings.ports)["ports"]
         self._listeners: Final[dict[Address, _Listeners]] = {}
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        self._most: Final = 1 << 20 if files == resource.RLIM_INFINITY else files // 4
-        """How many connections may be passed on. Each takes two descriptors, and the cache needs some."""
-        self._passed: Final = Counter[str]()
-        """Those that are passed on, by host."""
+        most = 1 << 20 if files == resource.RLIM_INFINITY else files // 4  # Each takes two descriptors.
+        limits = ClientLimits(most, config.clients_per_address or most - most // 10)
+        self._door: Final = Door(Gate(), "this standby", limits)
         self._warned: Final[dict[str, str]] = {}
 
     async def listen(self, host: str, port: int) -> _Listeners:
@@ -161,7 +169,7 @@ class StandbyPorts(SystemNetwork):
         while True:
             await trio.lowlevel.wait_readable(listener.socket)
             try:
-                if self._passed.total() >= self._most:
+                if self._door.connections >= self._door.limits.all:
                     raise OSError("this standby has too many connections")
                 onward = await open_stream(*target, DIAL_S)
             except OSError as error:
@@ -183,22 +191,22 @@ class StandbyPorts(SystemNetwork):
                 start(self._pass_on, client, onward)
 
     async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream) -> None:
-        host = counted_host(host_of(client))
-        self._passed[host] += 1
-        try:
-            with client.socket, onward.socket:
-                if self._passed[host] > (self._config.clients_per_address or self._most - self._most // 10):
-                    self._warn("any", f"{host} has too many connections")
-                    return
+        door, active, shown = self._door, self._active(), Caller(host_of(client))
+        key = bytes.fromhex("" if active is None else json.loads(active.ports or "{}").get("key", ""))
+        with client.socket, onward.socket, suppress(Denied, trio.BrokenResourceError):  # The door logs why.
+            visit = door.enter(shown, lambda denial: None)
+            try:
+                door.count_address(visit)
+                door.admit(visit, shown, visit.end)  # Only the active process can read who calls.
                 limit_silence(client)
+                if key:
+                    await onward.send_all(label_of(shown.address, key))
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_copy, client, onward)
                     await _copy(onward, client)
                     nursery.cancel_scope.cancel()
-        finally:
-            self._passed[host] -= 1
-            if not self._passed[host]:
-                del self._passed[host]
+            finally:
+                door.leave(visit)
 
     async def _close(self, address: Address) -> None:
         for listener in self._listeners.pop(address, ()):

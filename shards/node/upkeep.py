@@ -11,10 +11,10 @@ import trio
 from quorate.router.links.link import ByteLink
 from quorate.router.tls.certificates import CertificateError, Credentials
 from quorate.shards.engine.engine import Engine
+from quorate.shards.gate.gate import Gate
 from quorate.shards.monitoring.measured import CertificateNews
 from quorate.shards.node.driver import Waker
 from quorate.shards.node.self_description import SelfDescription
-from quorate.shards.node.server import ClientServer
 from quorate.shards.peers.mux import Mux
 from quorate.shards.ports.store import Store
 from quorate.shards.ports.surroundings import Shortage
@@ -109,7 +109,7 @@ async def keep_audit(audit: AuditFile) -> None:
 
 
 async def follow_files(
-    credentials: Credentials, hosts: Sequence[str], ports: Sequence[ClientServer | Mux], news: CertificateNews
+    credentials: Credentials, hosts: Sequence[str], ports: Sequence[Gate | Mux], news: CertificateNews
 ) -> None:
     """Takes new certificates when their files change, and lets the ``ports`` close connections whose
     certificates were revoked. Warns every day of those that end soon, or do not name

@@ -33,6 +33,7 @@ from quorate.router.links.network import SYSTEM, Network, NetworkStream, Poller,
 from quorate.router.links.tlslink import TlsTransfer, accept_secured, dial_secured
 from quorate.router.tls.certificates import REVOKED, Credentials
 from quorate.router.tls.tlssession import TlsSession
+from quorate.shards.gate.connection_limits import counted_host
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.founding import Statement, decode_statement
 from quorate.shards.peers.handshake import (
@@ -55,7 +56,6 @@ from quorate.shards.peers.membership import Admission, JoinRequest, decode_reque
 from quorate.shards.peers.queue import QueueStatistics
 from quorate.shards.process.certificate import objection_to_peer
 from quorate.shards.process.config import Address, address_text, text_address
-from quorate.shards.process.connection_limits import counted_host
 from quorate.shards.process.faults import Contained, keep_running
 from quorate.shards.process.logs import log
 from quorate.shards.system.levels import FORMER_LEVELS
@@ -166,6 +166,8 @@ class Mux:
         """By host: its connections that are in their handshake."""
         self._secured: Final[dict[SocketLink, TlsSession]] = {}
         """The TLS connection below each link."""
+        self._hosts: Final[dict[SocketLink, str]] = {}
+        """The host at the other end of each connection that is up."""
         self._got_statement: set[SocketLink] = set()
         """Connections that have this node's statement and are not up yet."""
         self._logged: dict[str, tuple[str, ...]] = {}
@@ -193,6 +195,10 @@ class Mux:
         if peer is not None:
             peer.link.send(encode_refused(Refusal(RefusalCode.DISCONNECT, reason)))
             peer.end(reason)
+
+    def is_peer(self, host: str) -> bool:
+        """Whether another node is connected from this host."""
+        return host in self._hosts.values()
 
     def drop_revoked(self) -> None:
         """Closes the connections whose certificates were revoked meanwhile."""
@@ -376,11 +382,13 @@ class Mux:
                         met = await self._shake_hands(frames, link, dialled, purpose)
                     if met is not None:
                         was_up = True
+                        self._hosts[link] = host_of(stream)
                         await self._serve(link, frames, nursery, *met)
                 nursery.cancel_scope.cancel()
         finally:
             self._got_statement.discard(link)
             self._secured.pop(link, None)
+            self._hosts.pop(link, None)
             link.close()
         return was_up
 

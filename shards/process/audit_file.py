@@ -149,6 +149,8 @@ class AuditFile:
             "node": self._node, "address": caller.address, "user": caller.user, "operation": operation,
             "object": target, "outcome": outcome,
         }
+        if caller.via:
+            line["via"] = caller.via
         if reason:
             line["reason"] = reason
         if repeated:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from quorate.shards.serving.calls import Failure, Peer
+from quorate.shards.access.standing import Denial
+from quorate.shards.serving.calls import Failure
 
 
 class Dialect:
@@ -13,10 +14,9 @@ class Dialect:
 
     def __init__(
         self, name: str, *, stopped: str, overloaded: str, urgent: tuple[bytes, ...],
-        weigh: Callable[[bytes, bytes], tuple[int, bool]],
-        check: Callable[[bytes, bytes], None] | None = None,
-        screen: Callable[[Peer], Failure | None] | None = None, direct_read: bytes = b"",
-        no_http: bytes = b"", may_use_tls_1_2: bool = False,
+        weigh: Callable[[bytes, bytes], tuple[int, bool]], refuse: Callable[[Denial], Failure],
+        check: Callable[[bytes, bytes], None] | None = None, direct_read: bytes = b"", no_http: bytes = b"",
+        may_use_tls_1_2: bool = False, has_silent_streams: bool = False,
     ) -> None:
         self.name: Final = name
         """For the log: "the port for NAME"."""
@@ -31,12 +31,13 @@ class Dialect:
         needs no leader. May raise Failure."""
         self.check: Final = check
         """Raises Failure for the request of a stream or direct call that would cost too much to decode."""
-        self.screen: Final = screen
-        """Returns the refusal for a caller that is plainly a stranger. A connection gets little room until
-        one of its callers is none. This replaces no check in the methods."""
+        self.refuse: Final = refuse
+        """Translates a denial of the gate."""
         self.direct_read: Final = direct_read
         """The path of the direct method that only reads, so that its calls may be made again."""
         self.no_http: Final = no_http
         """If given, the answer to every request that is not gRPC."""
         self.may_use_tls_1_2: Final = may_use_tls_1_2
         """Whether the node's setting for that version applies."""
+        self.has_silent_streams: Final = has_silent_streams
+        """Whether clients open streams long before their first request."""

@@ -9,24 +9,26 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, Protocol
 
-from quorate.router.grpc.connection import Broken, Call, Connection, Event, NotHttp2
+from quorate.router.grpc.connection import MESSAGE_BYTES_MAX, Broken, Call, Connection, Event, NotHttp2
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
+from quorate.shards.gate.connection_limits import (
+    UNAUTHENTICATED_CALL_BYTES_MAX,
+    UNAUTHENTICATED_CALLS_MAX,
+    UNREAD_BYTES_MAX,
+)
 from quorate.shards.process.faults import ends_node, faults
-from quorate.shards.serving.calls import Peer, failure_in
+from quorate.shards.serving.calls import Failure, Peer, failure_in
 from quorate.shards.serving.dialect import Dialect
 from quorate.shards.serving.plain_http import Http, PlainHttp, answer_plain, type_of
 
 if TYPE_CHECKING:
     from quorate.router.links.link import ByteLink
 
-UNREAD_BYTES_MAX: Final = 1 << 20
-"""If a client leaves this much unread that no window holds back, the node stops reading its requests."""
 SLICE_BYTES: Final = 1 << 20
 """After sending so much to one client, the node does other work."""
-STRANGER_CALLS_MAX: Final = 16
-STRANGER_BYTES_MAX: Final = 4096
-"""A stranger may have so many calls under way, each with so many bytes: enough for health checks."""
+SCREENED_BYTES: Final = 1024
+"""The node screens an unauthenticated client after each so many bytes. A call costs it only a dozen."""
 FAILED: Final = "the server could not answer this call; its log says why"
 
 
@@ -71,8 +73,15 @@ class Tasks(Protocol):
     def wait_for_reader(self, link: Link) -> None:
         """Starts a task that calls :meth:`Link.push` again whenever the client has read what was sent."""
 
-    def weigh(self, link: Link) -> None:
-        """Counts what the node keeps for an unauthenticated client. May close its connection."""
+    def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
+        """Asks the gate about a caller on an unauthenticated link, and returns its refusal. Otherwise it
+        calls :meth:`Link.admit`, or sets ``is_checked`` and calls :meth:`Link.go_on` later."""
+
+    def note_refusal(self, link: Link, peer: Peer) -> None:
+        """Records that a call is refused before its method has begun."""
+
+    def weigh(self, link: Link, size: int) -> None:
+        """The node keeps so many bytes for an unauthenticated link. May close any such link."""
 
     def finished(self, link: Link) -> None:
         """The connection has nothing more to do."""
@@ -82,8 +91,9 @@ class Link:
     """A client's connection."""
 
     __slots__ = (
-        "_direct", "_http", "_is_sending", "_peer", "_plain", "_tasks", "connection", "dialect",
-        "is_draining", "is_leaving", "is_paused", "is_stranger", "room", "seen_s", "sent_bytes", "wire",
+        "_admitted_calls", "_direct", "_held_bytes", "_http", "_is_sending", "_peer", "_plain", "_tasks",
+        "_unscreened", "connection", "dialect", "is_admitted", "is_checked", "is_draining", "is_leaving",
+        "is_paused", "room", "seen_s", "sent_bytes", "wire",
     )
 
     def __init__(
@@ -94,8 +104,19 @@ class Link:
         self.wire: Final = wire
         self.connection: Final = Connection(dialect.overloaded)
         self.dialect: Final = dialect
-        self.is_stranger = dialect.screen is not None
-        """Whether no call has passed the dialect's screen yet."""
+        self.connection.inflated_bytes_max = UNAUTHENTICATED_CALL_BYTES_MAX
+        self.is_admitted = False
+        """Whether the gate has identified a caller on this connection. Methods still check each call."""
+        self.is_checked = False
+        """Whether the link waits for the gate. It reads nothing meanwhile, so a user's first calls can be of
+        any size and number."""
+        self._unscreened = b""
+        """What has arrived and waits for that."""
+        self._held_bytes = 0
+        """The requests of an unauthenticated client, as last counted."""
+        self._admitted_calls: set[Call] = set()
+        """Calls that began before the gate took its admission back. Refusing one would say that it has had no
+        effect."""
         self._peer = Peer(caller, number, "", False)
         """Who has made the last call."""
         self._direct: Final = direct
@@ -150,47 +171,124 @@ class Link:
         """Handles what arrived. Returns False if nothing more shall be received for now. Then the connection
         has to end, unless it ``is_paused``."""
         self.seen_s = self._tasks.now()
-        self._is_sending = True
-        if self._plain is not None:
-            self._plain.receive(data)
-        else:
-            try:
-                events = self.connection.receive(data, self.seen_s)
-                if self.is_stranger:
-                    self._screen()
-                self._handle(events)
-            except NotHttp2 as other:
-                self._plain = PlainHttp(not self.dialect.no_http)
-                self._plain.receive(other.data)
-            except Broken:
-                self.push()
-                return False
-            if self.connection.needing_leader:
-                self._begin_silent()
-        self.push()
+        if not self._take(data):
+            return False
         self.is_paused = self._is_full()
         return not self.is_paused
 
-    def _screen(self) -> None:
-        """Refuses what a stranger would make the port keep, before its requests are complete."""
-        screen = self.dialect.screen
-        assert screen is not None
-        for number, call in enumerate(self.connection.under_way()):
-            refusal = screen(self.peer(call))
-            if refusal is None:
-                self.is_stranger = False
-                return
-            if number >= STRANGER_CALLS_MAX or call.held > STRANGER_BYTES_MAX:
-                call.is_answered = True
-                self.connection.fail(call, refusal.code, refusal.text, refusal.trailers)
-                self.connection.cancel(call)  # If answers are unread, the refusal would wait behind them.
-                if call.cancel is not None:
-                    call.cancel()
+    def _take(self, data: bytes) -> bool:
+        """Returns False if the client has broken the protocol."""
+        self._is_sending = True
+        try:
+            if self.is_admitted and data and not self._unscreened:
+                self._handle(self._receive(data))
+            else:
+                self._take_screened(self._unscreened + data)
+        except Broken:
+            self.push()
+            return False
+        if self.connection.needing_leader:
+            self._begin_silent()
+        self.push()
+        return True
+
+    def _receive(self, data: bytes) -> list[Event]:
+        if self._plain is not None:
+            self._plain.receive(data)
+            return []
+        try:
+            return self.connection.receive(data, self.seen_s)
+        except NotHttp2 as other:
+            self._plain = PlainHttp(not self.dialect.no_http)
+            self._plain.receive(other.data)
+            return []
 
     def _is_full(self) -> bool:
+        if self.is_checked:
+            return True
         if self._plain is not None:
             return self._plain.is_full
         return self.connection.ready_bytes > UNREAD_BYTES_MAX
+
+    def _under_way(self) -> list[Call]:
+        return self.connection.under_way() if self._plain is None else self._plain.under_way()
+
+    # --- While the client is unauthenticated ----------------------------------------------------------------
+
+    def _take_screened(self, data: bytes) -> None:
+        at = 0
+        while not (self.is_checked or self.wire.is_lost):
+            end = len(data) if self.is_admitted or self._plain is not None else at + SCREENED_BYTES
+            events, at = self._receive(data[at:end]), end
+            self._screen()
+            self._handle(events + self.connection.resume())
+            if at >= len(data):
+                break
+        self._unscreened = data[at:]
+
+    def _screen(self) -> None:
+        """Admits the link at its first valid caller. Until then, refuses calls that would cost too much,
+        before their requests are complete."""
+        if self.is_admitted or self.is_checked or not self.is_known:
+            return
+        calls = self._under_way()
+        if not calls:  # A certificate may do, or access control may be off.
+            self._tasks.screen(self, Peer(self._peer.caller, self._peer.connection, "", False), False)
+        refusals: dict[str, Failure | None] = {}
+        for call in calls:
+            if call.request.token not in refusals and not (self.is_admitted or self.is_checked):
+                refusals[call.request.token] = self._tasks.screen(self, self.peer(call), True)
+        if self.is_admitted:
+            return
+        screened = [call for call in calls if call not in self._admitted_calls]
+        for number, call in enumerate(screened):
+            refusal = refusals.get(call.request.token)
+            is_large = call.request.is_grpc and call.held > UNAUTHENTICATED_CALL_BYTES_MAX
+            if refusal is not None and (is_large or number >= UNAUTHENTICATED_CALLS_MAX):
+                self._refuse(call, refusal)
+
+    def _refuse(self, call: Call, refusal: Failure) -> None:
+        self._tasks.note_refusal(self, self.peer(call))
+        call.is_answered = True
+        if call.request.is_grpc:
+            self.connection.fail(call, refusal.code, refusal.text, refusal.trailers)
+        self.connection.cancel(call)  # If answers are unread, the refusal would wait behind them.
+        if call.cancel is not None:
+            call.cancel()
+
+    def refusal_of_body(self, call: Call) -> Failure | None:
+        """Why the port must not keep the body of a plain request; None if it may."""
+        if self.is_admitted or self.is_checked or call.held <= UNAUTHENTICATED_CALL_BYTES_MAX:
+            return None
+        refusal = None if call in self._admitted_calls else self._tasks.screen(self, self.peer(call), True)
+        if refusal is not None:
+            self._tasks.note_refusal(self, self.peer(call))
+        return refusal
+
+    def admit(self) -> None:
+        """The gate has identified a caller, so the connection gets its full limits."""
+        self.is_admitted = True
+        self._admitted_calls = set()
+        self.connection.inflated_bytes_max = MESSAGE_BYTES_MAX
+
+    def lapse(self) -> None:
+        """The gate no longer serves that caller. The connection stays, since its client may have a new
+        token."""
+        self.is_admitted = False
+        self._admitted_calls = {call for call in self._under_way() if call.is_answered}
+        self.connection.inflated_bytes_max = UNAUTHENTICATED_CALL_BYTES_MAX
+        self.go_on()
+
+    def go_on(self) -> None:
+        """Screens again, and handles what has waited for the gate."""
+        if not self._take(b""):
+            self._tasks.finished(self)
+
+    def _weigh(self) -> None:
+        unsent = self.connection.queued_bytes if self._plain is None else self._plain.kept_bytes
+        self._tasks.weigh(self, self._held_bytes + len(self._unscreened) + unsent + self.wire.queued_bytes)
+
+    # --- Calls ----------------------------------------------------------------------------------------------
 
     def _handle(self, events: list[Event]) -> None:
         for call, message, is_end in events:
@@ -257,7 +355,7 @@ class Link:
         self.is_leaving = True
         if self._plain is None:
             self.connection.leave()
-        for call in self.connection.under_way() if self._plain is None else self._plain.under_way():
+        for call in self._under_way():
             if call.leave is not None:
                 call.leave()
         self.push()
@@ -266,8 +364,8 @@ class Link:
 
     def flush(self) -> None:
         """Sends what was answered, soon, together with other answers of the moment."""
-        if self.is_stranger:
-            self._tasks.weigh(self)
+        if not self.is_admitted:  # At once: many calls may answer before the next push.
+            self._weigh()
         if not self._is_sending:
             self._is_sending = True
             self._tasks.send_soon(self)
@@ -277,7 +375,9 @@ class Link:
         self._is_sending = False
         wire, plain = self.wire, self._plain
         if plain is not None:
-            self._handle(plain.advance())
+            events = plain.advance()
+            self._screen()
+            self._handle(events)
         elif self.connection.postponed:
             self._read_again()
         last = self.sent_bytes + SLICE_BYTES
@@ -296,6 +396,9 @@ class Link:
                 break
         else:
             self._wait_for_reader()
+        if not self.is_admitted:
+            self._held_bytes = sum([call.held for call in self._under_way()])
+            self._weigh()
         room = self.room
         if room is not None and not self.connection.crowded_bytes:
             self.room = None

@@ -65,6 +65,11 @@ class PlainHttp:
         """Whether the client's data should stay in the socket for now."""
         return len(self._in) > EARLY_BYTES_MAX
 
+    @property
+    def kept_bytes(self) -> int:
+        """What has arrived and is not handled, and what waits to be sent."""
+        return len(self._in) + self._out_bytes
+
     def under_way(self) -> list[Call]:
         """The calls that are not over."""
         return [] if self.call is None or self.call.is_over else [self.call]

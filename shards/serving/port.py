@@ -15,19 +15,17 @@ import trio
 from quorate.router.grpc.connection import Call, encode_refusal
 from quorate.router.grpc.status import Status
 from quorate.router.interrupts import uninterrupted
-from quorate.router.links.dialing import plain_reason
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, Poller, Transfer
-from quorate.router.links.tlslink import TlsTransfer, accept_secured
-from quorate.router.tls.certificates import REVOKED, Credentials
-from quorate.router.tls.tlssession import TlsSession
+from quorate.router.links.tlslink import TlsTransfer
 from quorate.shards.access.audit import Caller
-from quorate.shards.process.accepting import accept_all
-from quorate.shards.process.connection_limits import ConnectionLimit, counted_host
+from quorate.shards.access.standing import Denial
+from quorate.shards.gate.connection_limits import UNREAD_S
+from quorate.shards.gate.door import Door, Entrance, Visit
+from quorate.shards.gate.gate import Denied
 from quorate.shards.process.faults import Contained
 from quorate.shards.process.logs import log
-from quorate.shards.process.refused_clients import RefusedClients
-from quorate.shards.serving.calls import failure_in
+from quorate.shards.serving.calls import Failure, Peer, failure_in
 from quorate.shards.serving.dialect import Dialect
 from quorate.shards.serving.grpc_exchange import GrpcExchange
 from quorate.shards.serving.lanes import Lanes
@@ -35,26 +33,15 @@ from quorate.shards.serving.link import FAILED, Direct, Link
 from quorate.shards.serving.methods import Drain, Streaming, Unary
 from quorate.shards.serving.plain_http import Http
 
-CONNECTIONS_MAX: Final = 10_000
 CROWDED: Final = 0.9
-"""From this part of them on, connections that are not used are closed."""
-GREETING_S: Final = 5.0
-"""A client has this long for its TLS handshake, and then for its first bytes."""
+"""From this part of the connections that a port may have, unused ones are closed."""
 IDLE_S: Final = 60.0
 """A connection is not used if there was no call for this time."""
-UNREAD_S: Final = 40.0
-"""If a client reads nothing for this time although there is something to read, its connection is closed."""
-CERTIFICATES_S: Final = 1.0
-"""How often the port looks whether certificates were revoked."""
 LEAVE_S: Final = 1.0
 """When the node stops, calls under way may take this long."""
 LATE: Final = "the time that the client gave is over"
-STRANGERS_MAX: Final = 64
-"""So many connections of strangers may stay for longer than a greeting takes."""
-STRANGERS_BYTES_MAX: Final = 16 << 20
-"""The unread answers of all of them."""
 SILENT_CALLS_MAX: Final = 64
-"""And so many calls of a connection for which no request has come, if the dialect screens its callers."""
+"""So many calls of a connection may stay without a request for longer than a greeting takes."""
 Plain = Callable[[Link, Call, Lanes], Callable[[], Awaitable[None]]]
 """Takes a POST request that is not gRPC: sets ``call.take``, and returns the work that answers it."""
 
@@ -62,15 +49,16 @@ Plain = Callable[[Link, Call, Lanes], Callable[[], Awaitable[None]]]
 class _Client:
     """A connection, and what is counted for it."""
 
-    __slots__ = ("address", "lanes", "link", "session", "silent", "since_s", "user")
+    __slots__ = ("check", "denials", "lanes", "link", "silent", "visit")
 
-    def __init__(self, link: Link, address: str, user: str, session: TlsSession | None) -> None:
+    def __init__(self, link: Link, visit: Visit) -> None:
         self.link: Final = link
-        self.address: Final = address
-        self.user: Final = user
-        self.session: Final = session
+        self.visit: Final = visit
         self.lanes: Final = Lanes(link)
-        self.since_s: Final = link.seen_s
+        self.check: trio.CancelScope | None = None
+        """Ends the wait for the gate."""
+        self.denials: Final[dict[str, Denial]] = {}
+        """Recent denials, by token, for which the gate would make the link wait again."""
         self.silent: set[int] = set()
         """The streams that had no request at the last look."""
 
@@ -80,16 +68,15 @@ class Port:
     """All connections of clients to one address."""
 
     def __init__(
-        self, dialect: Dialect, unary: Mapping[bytes, Unary], streaming: Mapping[bytes, Streaming],
-        direct: Mapping[bytes, Direct] | None = None, http: Http | None = None, *, plain: Plain | None = None,
-        credentials: Credentials | None = None, connections_max: int = CONNECTIONS_MAX,
-        per_address_max: int | None = None, per_user_max: int | None = None, transfer: Transfer = SYSTEM,
+        self, dialect: Dialect, door: Door, unary: Mapping[bytes, Unary],
+        streaming: Mapping[bytes, Streaming], *, direct: Mapping[bytes, Direct] | None = None,
+        http: Http | None = None, plain: Plain | None = None, transfer: Transfer = SYSTEM,
         poller: Poller | None = None, unread_s: float = UNREAD_S,
     ) -> None:
-        """The methods are named by their paths, such as ``b"/package.Service/Put"``. With ``credentials``,
-        clients need TLS; they should offer the protocol ``h2``. ``per_address_max`` and ``per_user_max``
-        limit the connections from an address, and those with a user's certificate. ``transfer`` reads and
-        writes connections, and ``poller`` polls them."""
+        """The methods are named by their paths, such as ``b"/package.Service/Put"``. The gate's credentials
+        should offer the protocol ``h2``. ``transfer`` reads and writes connections, and ``poller`` polls
+        them."""
+        self.door: Final = door
         self._unary: Final = unary
         self._streaming: Final = streaming
         self._direct: Final = direct or {}
@@ -97,19 +84,12 @@ class Port:
         self._plain: Final = plain
         self._dialect: Final = dialect
         self._what: Final = f"a connection to the port for {dialect.name}"
-        self._credentials: Final = credentials
-        self._connections_max: Final = connections_max
-        self._addresses: Final = ConnectionLimit(per_address_max)
-        self._users: Final = ConnectionLimit(per_user_max)
         self._transfer: Final = transfer
         self._poller: Final = poller
         self._unread_s: Final = unread_s
-        self.refused: Final = RefusedClients()
+        self.unauthenticated_calls = 0
+        """Calls that were refused because the gate could not identify their callers."""
         self._open: Final[dict[Link, _Client]] = {}
-        self._unread: Final[dict[Link, int]] = {}
-        """The bytes that unauthenticated clients have left unread, oldest first."""
-        self._securing = 0
-        """Connections in their TLS handshake."""
         self._next = 0
         self._nursery: trio.Nursery | None = None
         self._ready: list[Link] = []
@@ -118,45 +98,20 @@ class Port:
         self._left: trio.Event | None = None
         """Exists from :meth:`leave` on; set when no connection is left."""
 
-    @property
-    def connections(self) -> int:
-        """Number of open connections, including those in their handshake."""
-        return len(self._open) + self._securing
-
-    @property
-    def connections_max(self) -> int:
-        """How many there may be."""
-        return self._connections_max
-
-    async def _follow_certificates(self, credentials: Credentials) -> NoReturn:
-        known = credentials.accepting_clients
-        while True:
-            await trio.sleep(CERTIFICATES_S)
-            if credentials.accepting_clients is not known:  # The node has read its files again.
-                known = credentials.accepting_clients
-                self.drop_revoked()
-
-    def drop_revoked(self) -> None:
-        """Closes the connections whose certificates were revoked meanwhile."""
-        for client in list(self._open.values()):
-            if client.session is not None and client.session.is_revoked:
-                self.refused.note_failed(client.link.caller.address, REVOKED, client.user)
-                self._close(client.link)
-
     async def run(
         self, listeners: Sequence[trio.abc.Listener[Any]], *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
         """Serves until cancelled. Closes ``listeners``."""
-        plain_poller = self._poller if self._credentials is None else None
+        entrance = Entrance(
+            self._serve, lambda denial: encode_refusal(denial.text), self._transfer, self._poller,
+            self._dialect.may_use_tls_1_2,
+        )
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             try:
-                for listener in listeners:
-                    nursery.start_soon(accept_all, listener, plain_poller, self._accept)
-                if self._credentials is not None:
-                    nursery.start_soon(self._follow_certificates, self._credentials)
-                nursery.start_soon(self._end_silent)
+                nursery.start_soon(self.door.run, listeners, entrance)
+                nursery.start_soon(self._end_unused)
                 task_status.started()
                 await self._send_ready()
             finally:
@@ -166,34 +121,28 @@ class Port:
                     link.push()
                     self._close(link)
 
-    async def _end_silent(self) -> NoReturn:
-        """Closes connections that only take room."""
+    async def _end_unused(self) -> NoReturn:
+        """Closes connections and calls that only take room."""
         while True:
-            await trio.sleep(GREETING_S)
-            now = trio.current_time()
-            is_crowded = self.connections >= CROWDED * self._connections_max
-            for link in list(self._open):
-                silent_s = now - link.seen_s
-                if not link.is_known and silent_s >= GREETING_S:
-                    self._close(link)
-                elif is_crowded and silent_s >= IDLE_S and not link.is_used:
+            await trio.sleep(self.door.greeting_s)
+            idle_since_s = trio.current_time() - IDLE_S
+            is_crowded = self.door.connections >= CROWDED * self.door.limits.all
+            for link, client in list(self._open.items()):
+                client.denials.clear()
+                if is_crowded and link.seen_s <= idle_since_s and not link.is_used:
                     link.leave()
-            if self._dialect.screen is not None:
-                self._end_surplus(now)
+                elif not self._dialect.has_silent_streams:
+                    self._end_silent_calls(client)
 
-    def _end_surplus(self, now: float) -> None:
-        """Ends the oldest connections of strangers, and the newest calls without a request."""
-        settled = [client for client in self._open.values() if now - client.since_s >= GREETING_S]
-        for link in [client.link for client in settled if client.link.is_stranger][:-STRANGERS_MAX]:
-            self._close(link)
-        for client in settled:
-            connection = client.link.connection
-            silent = [call for call in connection.under_way() if not (call.is_answered or call.held)]
-            for call in silent[SILENT_CALLS_MAX:]:
-                if call.stream in client.silent:
-                    connection.fail(call, Status.RESOURCE_EXHAUSTED, "too many calls have sent no request")
-                    client.link.flush()
-            client.silent = {call.stream for call in silent}
+    @staticmethod
+    def _end_silent_calls(client: _Client) -> None:
+        connection = client.link.connection
+        silent = [call for call in connection.under_way() if not (call.is_answered or call.held)]
+        for call in silent[SILENT_CALLS_MAX:]:
+            if call.stream in client.silent:
+                connection.fail(call, Status.RESOURCE_EXHAUSTED, "too many calls have sent no request")
+                client.link.flush()
+        client.silent = {call.stream for call in silent}
 
     async def leave(self) -> None:
         """The node is about to stop: has clients make further calls elsewhere, and waits for those under way,
@@ -340,18 +289,73 @@ class Port:
         if link in self._open:
             self._receive(link)
 
-    def weigh(self, link: Link) -> None:
-        """Closes the oldest unauthenticated connections while they have too much unread."""
-        if link in self._open:
-            self._unread[link] = link.connection.queued_bytes + link.wire.queued_bytes
-        while sum(self._unread.values()) > STRANGERS_BYTES_MAX:
-            oldest = next(iter(self._unread))
-            del self._unread[oldest]
-            if oldest.is_stranger:
-                self._close(oldest)
-
     def finished(self, link: Link) -> None:
         """The connection has nothing more to do."""
+        self._close(link)
+
+    # --- The gate -------------------------------------------------------------------------------------------
+
+    def screen(self, link: Link, peer: Peer, is_call: bool) -> Failure | None:
+        """See :meth:`~quorate.shards.serving.link.Tasks.screen`."""
+        client = self._open.get(link)
+        if client is None:
+            return None
+        client.visit.is_greeted = True
+        client.visit.has_called |= is_call
+        found = self._look(client, peer)
+        if found is None:
+            link.is_checked, client.check = True, trio.CancelScope()
+            self._start(self._check, client, client.check, peer, end=partial(self._close, link))
+        elif isinstance(found, Denial):
+            return self._dialect.refuse(found)
+        else:
+            self._admit(client, found)
+        return None
+
+    def _look(self, client: _Client, peer: Peer) -> Caller | Denial | None:
+        # Admission only lifts limits, so it need not wait for news. Each method asks the gate again.
+        found = self.door.gate.look(peer.caller, peer.token, needs_news=False)
+        return found or client.denials.get(peer.token)
+
+    async def _check(self, client: _Client, scope: trio.CancelScope, peer: Peer) -> None:
+        with scope:
+            found = await self.door.gate.decide(peer.caller, peer.token, needs_news=False)
+            link = client.link
+            link.is_checked = False
+            if isinstance(found, Caller):
+                self._admit(client, found)
+            elif self._look(client, peer) is None:
+                client.denials[peer.token] = found
+            if link in self._open:
+                link.go_on()
+
+    def _admit(self, client: _Client, caller: Caller) -> None:
+        try:
+            self.door.admit(client.visit, caller, lambda denial: client.link.lapse())
+        except Denied as denied:
+            self._deny(client.link, denied.denial)
+        else:
+            client.link.admit()
+
+    def note_refusal(self, link: Link, peer: Peer) -> None:
+        """Records that a call is refused before its method has begun."""
+        client = self._open.get(link)
+        found = None if client is None else self._look(client, peer)
+        if isinstance(found, Denial):
+            self.unauthenticated_calls += 1
+            self.door.gate.refuse(peer.caller, found, token=peer.token)
+
+    def weigh(self, link: Link, size: int) -> None:
+        """The node keeps so many bytes for an unauthenticated link. May close any such link."""
+        client = self._open.get(link)
+        if client is not None:
+            self.door.weigh(client.visit, size)
+
+    def _deny(self, link: Link, denial: Denial) -> None:
+        """Closes a connection that the gate refuses. A client of HTTP/2 learns which calls have begun."""
+        if link.connection.is_greeted:
+            link.connection.leave()
+            link.wire.send(link.connection.take())
         self._close(link)
 
     # --- Connections ----------------------------------------------------------------------------------------
@@ -366,68 +370,16 @@ class Port:
         if self._nursery is not None:  # Else the port is being closed.
             self._nursery.start_soon(_contain, self._what, end, work, arguments)
 
-    def _accept(self, stream: Any, host: str) -> None:
-        if self._nursery is None or self._left is not None:  # The node stops.
-            stream.socket.close()
-            return
-        address = counted_host(host)
-        if self.connections >= self._connections_max:
-            self.refused.note_crowded(
-                f"the port for {self._dialect.name} already has {self._connections_max} clients"
-            )
-            stream.socket.close()
-        elif not self._addresses.take(address):
-            self.refused.note_crowded(
-                f"{address} already has {self._addresses.most} connections to this port"
-            )
-            stream.socket.close()
-        elif self._credentials is None:
-            self._serve(stream, self._transfer, Caller(host), address, "", None)
-        else:
-            self._securing += 1
-            self._start(self._secure, stream, host, address, self._credentials, end=stream.socket.close)
-
-    async def _secure(self, stream: Any, host: str, address: str, credentials: Credentials) -> None:
-        """Shakes hands over TLS, and serves the client."""
-        try:
-            transfer = await accept_secured(
-                stream, self._transfer, credentials, GREETING_S, refused=encode_refusal, accepts_tokens=True,
-                is_for_etcd=self._dialect.may_use_tls_1_2,
-            )
-        except BaseException as error:
-            self._addresses.release(address)
-            if not isinstance(error, OSError):
-                raise
-            self.refused.note_failed(host, plain_reason(error))
-            return
-        finally:
-            self._securing -= 1
-        if not isinstance(transfer, TlsTransfer):
-            self._serve(stream, transfer, Caller(host), address, "", None)
-            return
-        session = transfer.session
-        session.trust()
-        certificate = session.certificate
-        user = "" if certificate is None else certificate.name
-        is_node = certificate is not None and certificate.is_for_servers
-        caller = Caller(host, user, is_trusted=is_node, needs_token=certificate is None)
-        if self._users.take(user):
-            self._serve(stream, transfer, caller, address, user, session)
-            return
-        self._addresses.release(address)
-        self.refused.note_crowded(f"{user!r} already has {self._users.most} connections to this port")
-        stream.socket.close()
-
-    def _serve(
-        self, stream: Any, transfer: Transfer, caller: Caller, address: str, user: str,
-        session: TlsSession | None,
-    ) -> None:
+    def _serve(self, stream: Any, transfer: Transfer, visit: Visit) -> None:
+        if isinstance(transfer, TlsTransfer):
+            transfer.session.trust()  # These protocols have no greeting. The link bounds what it keeps.
         wire = SocketLink(
             stream, transfer, poller=self._poller, start=lambda run: self._start(run, end=wire.close)
         )
-        link = Link(wire, caller, self._next, self._direct, self._http, self, self._dialect)
+        link = Link(wire, visit.shown, self._next, self._direct, self._http, self, self._dialect)
         self._next += 1
-        self._open[link] = _Client(link, address, user, session)
+        self._open[link] = _Client(link, visit)
+        visit.end = partial(self._deny, link)
         if self._nursery is None or self._left is not None:  # The node stops.
             self._close(link)
         else:
@@ -464,11 +416,11 @@ class Port:
         client = self._open.pop(link, None)
         if client is None:
             return
-        self._unread.pop(link, None)
+        self.door.leave(client.visit)
+        if client.check is not None:
+            client.check.cancel()
         link.abandon()
         link.wire.close()
-        self._addresses.release(client.address)
-        self._users.release(client.user)
         if self._left is not None and not self._open:
             self._left.set()
 

@@ -89,6 +89,8 @@ class NodeWatches:
         refusal = self._refusal(0 if mine is None else len(mine), request)
         if refusal is not None:
             self._out.client(connection, ended_frame(request.watch, *refusal))
+            if refusal[0] == Code.QUOTA and self._out.over_quota is not None:
+                self._out.over_quota(connection, refusal[1])
             return
         driver = self._groups.all[GroupId(request.group)]
         group = self._watched.get(driver.group)

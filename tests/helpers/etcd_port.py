@@ -11,8 +11,12 @@ import trio
 from quorate.router.grpc.connection import Call
 from quorate.router.grpc.status import Status
 from quorate.router.links.poller import SystemPoller
+from quorate.router.tls.certificates import Credentials
 from quorate.shards.etcd.serving.dialect import ETCD
 from quorate.shards.etcd.serving.json_calls import JsonCalls
+from quorate.shards.gate.connection_limits import GREETING_S, ClientLimits
+from quorate.shards.gate.door import Door
+from quorate.shards.gate.gate import Gate
 from quorate.shards.serving.calls import Failure, Peer
 from quorate.shards.serving.link import Direct, Link
 from quorate.shards.serving.methods import Exchange, Streaming, Unary
@@ -180,7 +184,8 @@ async def _poll(poller: SystemPoller) -> None:
 async def serving(
     *, polled: bool = False, unary: Mapping[bytes, Unary] | None = None,
     streaming: Mapping[bytes, Streaming] | None = None, directly: Mapping[bytes, Direct] | None = None,
-    **settings: Any,
+    credentials: Credentials | None = None, limits: ClientLimits | None = None,
+    greeting_s: float = GREETING_S, gate: Gate | None = None, **settings: Any,
 ) -> AsyncIterator[Stage]:
     """A port with the methods of :class:`Service`, or with the given ones."""
     settings.setdefault("unread_s", 2 * GUARD_S)
@@ -190,8 +195,9 @@ async def serving(
     streaming = streaming or {
         b"/test/chat": service.chat, b"/test/pour": service.pour, b"/test/crowd": service.crowd,
     }
+    door = Door(gate or Gate(credentials=credentials), "the port", limits or ClientLimits(10_000), greeting_s)
     port = Port(
-        ETCD, unary, streaming, directly or {b"/test/direct": direct}, page, poller=poller,
+        ETCD, door, unary, streaming, direct=directly or {b"/test/direct": direct}, http=page, poller=poller,
         plain=JsonCalls(unary, streaming).begin, **settings,
     )
     listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
@@ -212,5 +218,5 @@ async def serving(
     finally:
         if poller is not None:
             poller.close()
-    assert port.connections == 0
+    assert port.door.connections == 0
     assert service.running == 0

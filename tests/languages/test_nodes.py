@@ -14,8 +14,6 @@ from quorate.ops.cli.exits import Failure
 from quorate.ops.nodes.config import Options, settings
 from quorate.ops.nodes.dev import create_certificates
 from quorate.ops.testing.cluster import Cluster
-from quorate.shards.access.audit import Caller
-from quorate.shards.process.on_behalf import narrowed, on_behalf_of
 from tests.helpers.waiting import GUARD_S
 from tests.languages.api import Api, Failed
 
@@ -94,12 +92,6 @@ def test_callers_have_only_their_own_rights_at_nodes_with_and_without_a_replica(
         administer(f"token revoke {secret.split('_')[1]} --token-file {token}.root")
         with pytest.raises(Failed, match="revoked"):
             list(api.pings)
-
-
-def test_only_a_node_can_connect_on_behalf_of_a_user():
-    text, other = on_behalf_of(Caller("far", "a:b", "id")), Caller("near", "bob")
-    assert narrowed(Caller("near", "n1", is_trusted=True), text) == Caller("near", "a:b", "id")
-    assert narrowed(other, text) == other
 
 
 def test_an_address_for_other_computers_needs_tls(tmp_path):

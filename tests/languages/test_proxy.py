@@ -18,7 +18,7 @@ from quorate.ops.cli.exits import Failure
 from quorate.ops.proxy.listening import listening
 from quorate.ops.proxy.running import Proxy
 from quorate.ops.proxy.secret import find_secret
-from quorate.shards.serving.link import STRANGER_CALLS_MAX
+from quorate.shards.gate.connection_limits import UNAUTHENTICATED_CALLS_MAX
 from tests.helpers.devprocess import environment
 from tests.helpers.waiting import GUARD_S
 from tests.languages.api import SECRET, Api, Failed, Stream, proxy
@@ -58,7 +58,7 @@ def test_a_child_starts_without_a_cluster_refuses_strangers_and_outlives_its_ses
             with pytest.raises(Failed) as refused:
                 stranger.open()
             assert refused.value.error.kind == "Unauthenticated"
-            silent = [Stream(stranger, "Map.Watch") for _ in range(STRANGER_CALLS_MAX + 1)]
+            silent = [Stream(stranger, "Map.Watch") for _ in range(UNAUTHENTICATED_CALLS_MAX + 1)]
             stranger.socket.sendall(stranger.grpc.take())
             with pytest.raises(Failed, match="secret"):
                 next(silent[-1])

@@ -77,7 +77,7 @@ def test_one_address_cannot_take_all_connections_of_a_standby(cluster):
     cluster.start(1, "--clients-per-address", "1")
     with through(cluster, 1), closing(dial(cluster.addresses[1])) as second:
         assert second.recv(1) == b""
-        cluster.wait_for_log(1, "127.0.0.1 has too many connections")
+        cluster.wait_for_log(1, "127.0.0.1 already has 1 connections")
 
 
 @slow

@@ -31,8 +31,8 @@ BELOW: Final[dict[str, frozenset[str]]] = {
 
 ROOMS: Final = (
     "ports", "system", "telemetry", "messages", "group", "store", "snapshots", "access", "watches",
-    "balancing", "jobs", "admin", "engine", "process", "database", "peers", "monitoring", "serving", "etcd",
-    "api", "node", "offline",
+    "balancing", "jobs", "admin", "engine", "process", "gate", "database", "peers", "monitoring", "serving",
+    "etcd", "api", "node", "offline",
 )
 """The folders of ``shards``. Each one may import those before it."""
 

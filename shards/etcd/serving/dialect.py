@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from quorate.shards.etcd.logins import translated
 from quorate.shards.etcd.wire.refusals import STOPPED, TOO_MANY_REQUESTS
 from quorate.shards.etcd.wire.weights import Weight, check_parts
 from quorate.shards.serving.dialect import Dialect
@@ -16,5 +17,6 @@ def _weigh(path: bytes, message: bytes) -> tuple[int, bool]:
 
 ETCD: Final = Dialect(
     "etcd", stopped=STOPPED, overloaded=TOO_MANY_REQUESTS, urgent=(b"/LeaseKeepAlive", b"/lease/keepalive"),
-    weigh=_weigh, check=check_parts, direct_read=b"/etcdserverpb.KV/Range", may_use_tls_1_2=True,
+    weigh=_weigh, refuse=translated, check=check_parts, direct_read=b"/etcdserverpb.KV/Range",
+    may_use_tls_1_2=True, has_silent_streams=True,
 )

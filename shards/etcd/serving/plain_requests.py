@@ -8,6 +8,7 @@ import trio
 
 from quorate.router.grpc.connection import BODY_BYTES_MAX, Call
 from quorate.shards.etcd.wire.json_messages import JsonReader
+from quorate.shards.serving.calls import Failure
 from quorate.shards.serving.link import Link
 from quorate.shards.serving.methods import Drain
 from quorate.shards.serving.plain_http import TYPE
@@ -23,12 +24,15 @@ class PlainRequest:
         self._carrier: Final = link.carrier
         self._reader: Final = JsonReader()
         self._has_ended = False
+        self._refusal: Failure | None = None
+        """Why the body is dropped: it is too large for an unauthenticated client."""
         self._more: Final = trio.lowlevel.ParkingLot()
         self._drain: Final = Drain()
         call.take, call.drained = self.take, self._drain.wake
 
     def take(self, piece: bytes | None, is_end: bool) -> None:
         """Takes a piece of the body."""
+        self._refusal = self._refusal or self._link.refusal_of_body(self.call)
         self._reader.unread.extend(piece or b"")
         self._has_ended = is_end
         self._more.unpark_all()
@@ -38,7 +42,9 @@ class PlainRequest:
         The object counts towards the connection's limits until the next one is asked for."""
         reader = self._reader
         self._consumed(self.call.held - len(reader.unread))
-        while (message := reader.step(kind)) is None:
+        while self._refusal is None:
+            if (message := reader.step(kind)) is not None:
+                return message
             if reader.has_work:
                 await trio.lowlevel.checkpoint()
             elif self._has_ended:
@@ -47,7 +53,7 @@ class PlainRequest:
             else:
                 self._consumed(self.call.held - len(reader.unread))  # White space.
                 await self._more.park()
-        return message
+        raise self._refusal
 
     async def skip_rest(self) -> None:
         """Drops the rest of the body unread. Many clients take no answer before they have sent all."""

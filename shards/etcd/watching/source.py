@@ -19,10 +19,9 @@ from quorate.router.client.driver import Soon
 from quorate.router.client.trio_driver import dial_tcp
 from quorate.router.grpc.status import Status
 from quorate.router.links.link import ByteLink
-from quorate.router.tls.certificates import Credentials
 from quorate.shards.etcd.local_view import LocalView
 from quorate.shards.etcd.space import KeySpace
-from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.gate.gate import Gate
 from quorate.shards.serving.calls import Failure
 
 CHECK_S: Final = 1.0
@@ -38,15 +37,14 @@ class Source:
 
     def __init__(
         self, view: LocalView, address: str, namespace: str, connect: Callable[[], ByteLink],
-        credentials: Credentials | None, authenticator: Authenticator, soon: Soon,
+        gate: Gate, soon: Soon,
     ) -> None:
         """``connect`` opens a connection to this node, which has ``address``, with the node's own rights."""
         self._view: Final = view
         self._address: Final = address
         self._namespace: Final = namespace
         self._connect: Final = connect
-        self._credentials: Final = credentials
-        self._authenticator: Final = authenticator
+        self._gate: Final = gate
         self._soon: Final = soon
         self.primitive: PrimitiveId | None = None
         """The key space that was watched last."""
@@ -70,11 +68,11 @@ class Source:
             return self._connect()
         if self._view.driver is not None or not self._is_admitted():
             raise ConnectionRefusedError("other nodes are reached through this one")
-        return await dial_tcp(address, self._credentials)
+        return await dial_tcp(address, self._gate.credentials)
 
     def _is_admitted(self) -> bool:
         """Whether other nodes serve this one as a client."""
-        return self._credentials is not None or not self._authenticator.access().is_on
+        return self._gate.credentials is not None or not self._gate.access().is_on
 
     def _has_events(self) -> bool:
         return self._is_admitted() or self._view.driver is not None

@@ -14,6 +14,7 @@ import trio
 from quorate.router.client.client import Client, attach
 from quorate.router.links.link import ByteLink
 from quorate.shards.access.audit import Caller
+from quorate.shards.gate.gate import ITSELF
 from quorate.shards.monitoring.dashboard.overview import Overview, Sections, changes, whole
 from quorate.shards.monitoring.dashboard.session_ids import SessionIds
 from quorate.shards.monitoring.measured import MeasuredNode
@@ -26,7 +27,6 @@ ANSWER_S: Final = 0.8
 """With the usual timing, later answers are not waited for."""
 ANSWER_S_MAX: Final = 4.0
 VIEWERS_MAX: Final = 24
-_ITSELF: Final = Caller("", is_trusted=True)
 
 
 class Viewer:
@@ -73,7 +73,7 @@ class Console:
         await self._wanted.wait()
         try:
             name = f"dashboard of {self._node.name}"
-            async with attach([self._address], partial(self._dial, _ITSELF), name=name) as client:
+            async with attach([self._address], partial(self._dial, ITSELF), name=name) as client:
                 self._client = client
                 self._opened.set()
                 await self._watch(client)

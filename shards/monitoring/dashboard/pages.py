@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from importlib.resources import files
 from typing import Any, Final, cast
 
@@ -17,8 +17,10 @@ from quorate.primitives.errors import OutcomeUnknown, QuorateError
 from quorate.router.client.admin import retry_refused
 from quorate.router.client.client import Client
 from quorate.shards.access.audit import Caller
+from quorate.shards.gate.door import Door
+from quorate.shards.gate.gate import Denied
 from quorate.shards.monitoring.dashboard.console import Console
-from quorate.shards.monitoring.dashboard.permission import Permission, Refusal
+from quorate.shards.monitoring.dashboard.permission import CHANGING, READING, Refusal, admit
 from quorate.shards.monitoring.dashboard.questions import Questions, WrongQuestion
 
 POLICY: Final = (
@@ -45,9 +47,9 @@ Ask = Callable[[dict[str, Any]], Awaitable[Any]]
 class Pages:
     """Answers the browser."""
 
-    def __init__(self, console: Console, permission: Permission) -> None:
+    def __init__(self, console: Console, door: Door) -> None:
         self._console: Final = console
-        self._permission: Final = permission
+        self._door: Final = door
         questions = Questions(console.client, console.ids)
         self._reads: Final[dict[str, Ask]] = {
             "primitives": questions.primitives, "primitive": questions.primitive, "slots": questions.slots,
@@ -80,14 +82,15 @@ class Pages:
             return caller
         if self._console.is_full:
             return _json({"error": "This node serves as many dashboards as it may."}, 503)
-        return _Stream(self._news(request), 200, HEADERS, "text/event-stream")
+        return _Stream(self._news(caller), 200, HEADERS, "text/event-stream")
 
-    async def _news(self, request: Request) -> AsyncGenerator[bytes, None]:
+    async def _news(self, caller: Caller) -> AsyncGenerator[bytes, None]:
         """Server-sent events: first everything, then what has changed. They end with the right to read."""
-        with self._console.viewing() as viewer:
+        with self._console.viewing() as viewer, suppress(Denied):  # The page asks again, and learns why.
             yield b": quorate\n\n"
-            while isinstance(await self._permission.of(request, changes=False), Caller):
-                news = await viewer.next()
+            while True:
+                with self._door.gate.kept(caller, READING):
+                    news = await viewer.next()
                 yield b"data: " + msgspec.json.encode(news) + b"\n\n"
 
     async def _read(self, request: Request) -> Response:
@@ -103,7 +106,7 @@ class Pages:
             return caller
         try:
             arguments = msgspec.json.decode(await request.body(), type=dict[str, Any])
-        except msgspec.DecodeError as error:
+        except (msgspec.DecodeError, RecursionError) as error:
             return _json({"error": f"the request is not a JSON object: {error}"}, 400)
         change = self._changes.get(request.path_params["name"])
         if change is None:
@@ -125,7 +128,7 @@ class Pages:
             return _json({"error": "only the dashboard's own page may ask this"}, 403)
         if changes and request.headers.get("content-type") != "application/json":
             return _json({"error": "the request must be application/json"}, 415)
-        found = await self._permission.of(request, changes=changes)
+        found = await admit(self._door, request, CHANGING if changes else READING)
         return _json({"error": found.text}, found.status) if isinstance(found, Refusal) else found
 
 

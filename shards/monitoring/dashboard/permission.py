@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from starlette.requests import Request
 
 from quorate.router.addresses import numeric_address
 from quorate.shards.access.audit import Caller
-from quorate.shards.system.access import RIGHTS, Access, Right, Token, right_for_all
+from quorate.shards.access.standing import Cause, Denial
+from quorate.shards.gate.door import Door, Visit
+from quorate.shards.gate.gate import Denied, Need
+from quorate.shards.system.access import RIGHTS, Right
 
-USER: Final = "quorate.user"
-"""Where a request's scope has the name in the client's certificate; empty if it has shown none."""
+VISIT: Final = "quorate.visit"
+"""Where a request's scope has its connection."""
+READING: Final = Need("dashboard", Right.READ)
+CHANGING: Final = Need("dashboard change", Right.ADMIN)
+_BAD_TOKEN: Final = "This token is not valid."
 _OF_PROXIES: Final = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
 _BEARER: Final = "bearer "
 
@@ -21,45 +26,41 @@ class Refusal(NamedTuple):
     """Why a request is refused."""
 
     status: int
-    """401 if a token may help, otherwise 403."""
+    """401 if a token may help, 503 if another node may, otherwise 403."""
     text: str
 
 
-class Permission:
-    """Decides by the cluster's users, once access control is on. Before, everybody who reaches the port may
-    read, and changes need a certificate or a program on this computer."""
+async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
+    """Who asks, or why that is refused. The gate decides once access control is on. Before, every program
+    that reaches the port may read, and changes need a certificate or a program on this host."""
+    visit: Visit = request.scope[VISIT]
+    gate, header = door.gate, request.headers.get("authorization", "")
+    token = header[len(_BEARER) :].strip() if header.lower().startswith(_BEARER) else header
+    caller = visit.shown
+    try:
+        caller = await gate.identify(visit.shown, token)
+        gate.require(caller, need)
+        door.admit(visit, caller, lambda denial: None)  # A stream has a pass of its own.
+    except Denied as denied:
+        return _refusal_of(denied.denial, need, caller)
+    if header and not caller.token:  # Without access control the gate ignores it, but a person has typed it.
+        return Refusal(401, _BAD_TOKEN)
+    if need.right == Right.ADMIN and not gate.access().is_on and (why := _objection(request, caller)):
+        gate.refuse(caller, Denial(Cause.RIGHT, why), need)
+        return Refusal(403, why)
+    return caller
 
-    def __init__(
-        self, access: Callable[[], Access], check: Callable[[str], Awaitable[Token | None]]
-    ) -> None:
-        """``access`` returns the present users, and ``check`` the token with this text, if it is valid."""
-        self._access: Final = access
-        self._check: Final = check
 
-    async def of(self, request: Request, *, changes: bool) -> Caller | Refusal:
-        """Who asks, or why that is refused."""
-        host = "" if request.client is None else request.client.host
-        caller = Caller(host, request.scope.get(USER, ""))
-        credentials = request.headers.get("authorization", "")
-        if credentials:
-            token = None
-            if credentials.lower().startswith(_BEARER):
-                token = await self._check(credentials[len(_BEARER) :].strip())
-            if token is None:
-                return Refusal(401, "This token is not valid.")
-            caller = Caller(host, token.user, token.id)
-        access = self._access()
-        if not access.is_on:
-            why = _objection(request, caller) if changes else ""
-            return Refusal(403, why) if why else caller
-        grants = access.grants_of(caller.user)
-        if grants is None:
-            return Refusal(401, "This cluster serves users only: sign in with a token.")
-        needed = Right.ADMIN if changes else Right.READ
-        if right_for_all(grants) < needed:
-            text = f"This needs the right {RIGHTS[needed]} for everything, which {caller.user} does not have."
-            return Refusal(403 if changes else 401, text)
-        return caller
+def _refusal_of(denial: Denial, need: Need, caller: Caller) -> Refusal:
+    """A denial of the gate, for a person in a browser."""
+    if denial.cause == Cause.RIGHT:
+        text = f"This needs the right {RIGHTS[need.right]} for everything, which {caller.user} does not have."
+        return Refusal(403 if need.right == Right.ADMIN else 401, text)
+    if denial.cause == Cause.TOKEN:
+        return Refusal(401, _BAD_TOKEN)
+    if denial.cause in (Cause.ANONYMOUS, Cause.USER):
+        return Refusal(401, "This cluster serves users only: sign in with a token.")
+    return Refusal(503, f"This node cannot serve you now: {denial.text}.")
 
 
 def _objection(request: Request, caller: Caller) -> str:

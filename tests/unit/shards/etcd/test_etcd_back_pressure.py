@@ -124,6 +124,7 @@ def test_a_large_answer_is_sent_in_slices_however_fast_its_client_reads() -> Non
 
     around: Any = Surroundings()
     link = Link(around, Caller(""), 0, {RANGE: Ranges.direct}, None, around, ETCD)
+    link.admit()
     client = GrpcClient(window=1 << 30)
     client.http.increment_flow_control_window(1 << 30)
     client.call(RANGE.decode(), encode("RangeRequest", {"revision": 4 * SLICE_BYTES}))

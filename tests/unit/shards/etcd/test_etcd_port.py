@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from quorate.ops.nodes.issuing import create_ca, create_client, create_node
 from quorate.router.grpc.status import Status
 from quorate.router.tls.certificates import Credentials, Tls
+from quorate.shards.gate.connection_limits import UNREAD_BYTES_MAX, ClientLimits
 from quorate.shards.serving import port as port_module
-from quorate.shards.serving.link import UNREAD_BYTES_MAX
 from tests.helpers.etcd_port import Dialed, Stage, serving
 from tests.helpers.grpcclient import GrpcClient, Reply
 
@@ -240,24 +240,24 @@ async def test_a_node_that_leaves_lets_calls_end_and_streams_go_on_elsewhere() -
 
 
 async def test_connections_have_limits() -> None:
-    async with serving(connections_max=3, per_address_max=2) as stage:
+    async with serving(limits=ClientLimits(3, 2)) as stage:
         with capture_logs() as logs:
             first, second = await stage.dial(), await stage.dial()
             await first.call("echo", b"")
             await second.call("echo", b"")
             third = await stage.connect()
+            assert b"127.0.0.1 already has 2 connections" in await third.receive_some()
             assert await third.receive_some() == b""
             await first.stream.aclose()
-            while stage.port.connections > 1:
+            while stage.port.door.connections > 1:
                 await trio.lowlevel.checkpoint()
             assert (await (await stage.dial()).call("echo", b"")).status == 0
-        assert stage.port.refused.crowded == 1
+        assert stage.port.door.refused.crowded == 1
         assert len(logs) == 1
 
 
-async def test_a_silent_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(port_module, "GREETING_S", 0.5)
-    async with serving() as stage:
+async def test_a_silent_connection_is_closed() -> None:
+    async with serving(greeting_s=0.5) as stage:
         greeted, silent = await stage.dial(), await stage.connect()
         await greeted.call("echo", b"")
         assert await silent.receive_some() == b""
@@ -265,9 +265,8 @@ async def test_a_silent_connection_is_closed(monkeypatch: pytest.MonkeyPatch) ->
 
 
 async def test_unused_connections_make_room_when_there_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(port_module, "GREETING_S", 0.5)
     monkeypatch.setattr(port_module, "IDLE_S", 0.1)
-    async with serving(connections_max=2) as stage:
+    async with serving(limits=ClientLimits(2), greeting_s=0.5) as stage:
         busy, unused = await stage.dial(), await stage.dial()
         busy.client.call("/test/wait", b"")
         await busy.send()
@@ -307,8 +306,8 @@ async def test_tls_offers_http2_and_shows_the_user(certs: Path, polled: bool) ->
             stream = trio.SSLStream(
                 await stage.connect(), context(certs, *protocols, name=name), server_hostname="127.0.0.1"
             )
-            reply = await Dialed(stream, GrpcClient()).call("echo", bytes(300_000))
-            assert reply.messages == [bytes(300_000)]
+            message = bytes(300_000 if name else 100)  # Without a certificate or token, a call is small.
+            assert (await Dialed(stream, GrpcClient()).call("echo", message)).messages == [message]
             assert stream.selected_alpn_protocol() == chosen
         callers = [peer.caller for peer in stage.service.peers]
         assert [(caller.user, caller.needs_token) for caller in callers] == [("alice", False)] * 3 + [

@@ -22,9 +22,9 @@ from quorate.ops.cli.common import Common
 from quorate.ops.commands.tools.support_bundle import support_bundle
 from quorate.ops.nodes.issuing import create_ca, create_node
 from quorate.router.tls.certificates import Credentials
+from quorate.shards.gate.gate import Gate
 from quorate.shards.monitoring import http_port
 from quorate.shards.monitoring.http_port import HttpPort
-from quorate.shards.monitoring.measured import MeasuredNode
 from tests.helpers.devprocess import ROOT, free_port
 from tests.helpers.waiting import GUARD_S
 
@@ -122,7 +122,8 @@ async def served(*hosts: str, credentials: Credentials | None = None) -> AsyncIt
     """A port whose node nobody asks about."""
     async with trio.open_nursery() as nursery:
         listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
-        nursery.start_soon(HttpPort(cast(MeasuredNode, None), hosts, credentials).run, listeners)
+        port = HttpPort(None, hosts, Gate(credentials=credentials), needs_tls=credentials is not None)
+        nursery.start_soon(port.run, listeners)
         yield cast(Any, listeners[0]).socket.getsockname()[1]
         nursery.cancel_scope.cancel()
 
@@ -191,9 +192,6 @@ async def test_a_port_that_is_full_serves_new_connections_before_those_that_rest
         with trio.fail_after(GUARD_S):
             silent, asking = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(2)]
             await ask_again(asking)
-            async with await trio.open_tcp_stream("127.0.0.1", port) as refused:
-                assert await refused.receive_some() == b""
-            monkeypatch.setattr(http_port, "REST_S", 0.0)
             async with await trio.open_tcp_stream("127.0.0.1", port) as late:
                 await ask_again(late)
                 assert await silent.receive_some() == b""

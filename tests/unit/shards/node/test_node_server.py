@@ -13,7 +13,6 @@ from functools import partial
 import pytest
 import trio
 import trio.testing
-from argon2 import PasswordHasher
 
 from quorate.ops.nodes.new_tokens import new_token
 from quorate.primitives.errors import Code
@@ -40,12 +39,14 @@ from quorate.router.wire.frames import (
     encode_frame,
     encode_requests,
 )
-from quorate.shards.access.audit import Audit, Caller, NoAudit
-from quorate.shards.node import server as serving_clients
-from quorate.shards.node.server import NO_NEWS, UNREAD_BYTES_MAX, ClientServer
-from quorate.shards.process import authenticator as authenticating
-from quorate.shards.process.authenticator import Authenticator
-from quorate.shards.system.access import NO_ACCESS, Token
+from quorate.shards.access.audit import Audit, Caller
+from quorate.shards.gate import gate as gating
+from quorate.shards.gate.cluster_news import ClusterNews
+from quorate.shards.gate.connection_limits import UNREAD_BYTES_MAX, ClientLimits
+from quorate.shards.gate.door import Door
+from quorate.shards.gate.gate import NO_NEWS, Gate
+from quorate.shards.node.server import ClientServer
+from quorate.shards.system.access import NO_ACCESS, Access, Token
 from quorate.shards.system.timing import USUAL
 from tests.helpers.by_hand import FrameStream, Witness
 from tests.helpers.router_server import until
@@ -64,7 +65,6 @@ class FakeEngine(Witness):
         self.frames: list[tuple[int, int, bytes]] = []
         self.closed: list[int] = []
         self.callers: dict[int, Caller] = {}
-        self.timing = USUAL
         self.code = Code.OK
         """The answer to requests of the node itself."""
 
@@ -124,14 +124,14 @@ async def _serving(
     poller: SystemPoller | None, *, clients_max: int = 10, handshake_s: float = 2 * GUARD_S,
     capabilities: Capabilities = CAPABILITIES, per_address_max: int | None = None,
     per_user_max: int | None = None, audit: Audit | None = None, unread_s: float = 2 * GUARD_S,
-    authenticator: Authenticator | None = None,
+    access: Callable[[], Access] = lambda: NO_ACCESS,
 ) -> AsyncIterator[Rig]:
     engine = FakeEngine()
+    gate = Gate(access, news=ClusterNews(engine.propose, engine.wake, lambda: USUAL), audit=audit)
+    door = Door(gate, "this node", ClientLimits(clients_max, per_address_max, per_user_max), handshake_s)
     server = ClientServer(
-        engine, node=NodeId(2), boot_id=BOOT_ID, clients_max=clients_max, wake=engine.wake,
-        handshake_s=handshake_s, capabilities=capabilities, per_address_max=per_address_max,
-        audit=audit or NoAudit(), unread_s=unread_s, poller=poller,
-        authenticator=authenticator, per_user_max=per_user_max,
+        engine, door, node=NodeId(2), boot_id=BOOT_ID, wake=engine.wake, capabilities=capabilities,
+        unread_s=unread_s, poller=poller,
     )
     (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
     scope = trio.CancelScope()
@@ -144,6 +144,7 @@ async def _serving(
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run)
+            nursery.start_soon(gate.run)
             if poller is not None:
                 nursery.start_soon(_poll, poller)
             yield rig
@@ -245,34 +246,12 @@ async def test_frames_reach_the_engine_in_order_even_together_with_the_hello(ser
 
 async def test_frames_behind_a_greeting_wait_until_its_token_is_checked(serving: Serving) -> None:
     access = NO_ACCESS._replace(tokens={"0123": Token("0123", "alice", "a hash that nothing fits", 0)})
-    authenticator = Authenticator(lambda: access)
-    async with serving(authenticator=authenticator) as rig:
+    async with serving(access=lambda: access) as rig:
         client = await rig.client()
         request = encode_requests([(1, 1, b"record")])
         await client.stream.send_all(encode_hello("test", token="quorate_0123_secret") + request)
         await rig.engine.until(lambda: len(rig.engine.frames) == 1)
         assert rig.engine.frames == [(0, FrameKind.OPS, request[8:])]
-
-
-async def test_a_token_is_checked_once_although_many_clients_show_it_together(
-    monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """They do when their old token is revoked. Each check takes a while."""
-    text, token = new_token("alice")
-    token = token._replace(hash=PasswordHasher(1, 8, 1).hash(text.split("_")[2]))  # As older releases do.
-    access = NO_ACCESS._replace(tokens={token.id: token})
-    authenticator, checked, verify = Authenticator(lambda: access), [], PasswordHasher.verify
-
-    def counted(hasher: PasswordHasher, stored: str, secret: str) -> bool:
-        checked.append(secret)
-        return bool(verify(hasher, stored, secret))
-
-    monkeypatch.setattr(PasswordHasher, "verify", counted)
-    async with trio.open_nursery() as nursery:
-        for _ in range(50):
-            nursery.start_soon(authenticator.check, text)
-    assert len(checked) == 1
-    assert authenticator.recall(text) == token
 
 
 async def test_a_node_without_news_of_the_cluster_refuses_no_token_and_serves_nobody(
@@ -281,14 +260,14 @@ async def test_a_node_without_news_of_the_cluster_refuses_no_token_and_serves_no
     """It may have missed the token, or that access control was switched on."""
     text, token = new_token("alice")
     known = [NO_ACCESS]
-    async with serving(authenticator=Authenticator(lambda: known[0])) as rig:
+    async with serving(access=lambda: known[0]) as rig:
         rig.engine.code = Code.UNAVAILABLE
         await rig.greeted()  # There are no users, as far as it knows.
         known[0] = NO_ACCESS._replace(users={"alice": ()})
         for shown in ("", text):
             client = await rig.client()
             await client.stream.send_all(encode_hello("test", token=shown))
-            assert await client.refusal() == ("unavailable", NO_NEWS)
+            assert await client.refusal() == ("unavailable", NO_NEWS.text)
         rig.engine.code = Code.OK
         await rig.greeted()
         rig.engine.code = Code.UNAVAILABLE  # From now on, only an unknown token needs news.
@@ -312,12 +291,12 @@ async def test_an_expired_token_is_refused_while_the_clock_says_so(
 ) -> None:
     text, token = new_token("alice")
     now_s = [1000.0]
-    monkeypatch.setattr(authenticating.time, "time", lambda: now_s[0])
-    monkeypatch.setattr(serving_clients, "EXPIRY_S", 0.01)
+    monkeypatch.setattr(gating.time, "time", lambda: now_s[0])
+    monkeypatch.setattr(gating, "CHECK_S", 0.01)
     access = NO_ACCESS._replace(
         is_on=True, users={"alice": ()}, tokens={token.id: token}, expires={token.id: 2000}
     )
-    async with serving(authenticator=Authenticator(lambda: access)) as rig:
+    async with serving(access=lambda: access) as rig:
 
         async def connected() -> Client:
             client = await rig.client()
@@ -341,7 +320,7 @@ async def test_an_expired_token_is_refused_while_the_clock_says_so(
 async def test_connections_with_tokens_of_a_user_are_limited_together(serving: Serving) -> None:
     made = [new_token(user) for user in ("alice", "alice", "bob")]
     access = NO_ACCESS._replace(tokens={token.id: token for _, token in made})
-    async with serving(authenticator=Authenticator(lambda: access), per_user_max=2) as rig:
+    async with serving(access=lambda: access, per_user_max=2) as rig:
 
         async def connected(text: str) -> Client:
             client = await rig.client()
@@ -454,7 +433,7 @@ async def test_a_client_that_sends_no_hello_is_disconnected(serving: Serving) ->
     async with serving(handshake_s=0.2) as rig:
         client = await rig.client()
         await client.stream.send_all(b"\0\0")
-        assert "no HELLO within 0.2 s" in (await client.refusal())[1]
+        assert "no greeting within 0.2 s" in (await client.refusal())[1]
         assert rig.server.refused.failed == 1
 
 
@@ -463,7 +442,7 @@ async def test_the_number_of_client_connections_is_limited(serving: Serving) -> 
         first = await rig.greeted()
         await rig.greeted()
         code, text = await (await rig.client()).refusal()
-        assert (code, text) == ("overloaded", "the node already has 2 clients")
+        assert (code, text) == ("overloaded", "this node already has 2 clients")
         await first.stream.aclose()
         await rig.engine.until(lambda: rig.engine.closed == [0])
         await rig.greeted()

@@ -21,9 +21,6 @@ import trio
 from quorate.router.tokens import fingerprint_in, fingerprint_of, split_token
 from quorate.shards.system.access import Access, Token
 
-NEWS_S: Final = 1.0
-"""A token may be so new that this node has not heard of it yet. It waits for so long."""
-_PAUSE_S: Final = 0.05
 REMEMBERED_MAX: Final = 10_000
 
 
@@ -37,48 +34,39 @@ class Authenticator:
         """By the stored hash."""
         self._queues: Final[dict[Hashable, trio.Lock]] = {}
 
-    def knows(self, text: str) -> bool:
-        """Whether the cluster has a token with this id, as far as this node knows."""
-        return split_token(text)[0] in self.access().tokens
-
     def has_expired(self, id: str) -> bool:
         """Whether the token with this id has expired, by this host's clock."""
         return self.access().has_expired(id, time.time())
 
     def recall(self, text: str) -> Token | None:
-        """The token, if it is valid and needs no slow check. Does not wait."""
+        """The token whose secret the text has, even if it has expired. None also while :meth:`is_slow`."""
         id, secret = split_token(text)
-        token = self._unexpired(id)
+        token = self.access().tokens.get(id)
         fits = token is not None and hmac.compare_digest(self._fingerprint(token), fingerprint_of(secret))
         return token if fits else None
 
     def is_slow(self, text: str) -> bool:
-        """Whether only :meth:`check` can tell if the token is valid."""
-        token = self._unexpired(split_token(text)[0])
-        return token is not None and not self._fingerprint(token)
+        """Whether :meth:`recall` needs :meth:`learn` first. An expired token is not worth that."""
+        token = self.access().tokens.get(split_token(text)[0])
+        return token is not None and not self._fingerprint(token) and not self.has_expired(token.id)
 
-    async def check(self, text: str, address: str = "") -> Token | None:
-        """The token that a caller at ``address`` shows; None if it is not valid."""
+    async def learn(self, text: str, address: str) -> None:
+        """Checks the token that a caller at ``address`` shows with argon2, if it needs that."""
+        if not self.is_slow(text):
+            return
         id, secret = split_token(text)
-        with trio.move_on_after(NEWS_S):
-            while id and id not in self.access().tokens:  # noqa: ASYNC110  # the engine tells no task
-                await trio.sleep(_PAUSE_S)
-        if self.is_slow(text):
-            # Each queue lets one check into the next, so the last one has one check for each token.
-            async with self._turn((id, address)), self._turn(id), self._turn(None):
-                if self.is_slow(text):  # Many clients come at once when their token is changed.
-                    stored = self.access().tokens[id].hash
-                    if await trio.to_thread.run_sync(_verify, stored, secret):
-                        self._remember(stored, fingerprint_of(secret))
-        return self.recall(text)
-
-    def _unexpired(self, id: str) -> Token | None:
-        return None if self.has_expired(id) else self.access().tokens.get(id)
+        # Each queue lets one check into the next, so the last one has one check for each token.
+        async with self._turn((id, address)), self._turn(id), self._turn(None):
+            if self.is_slow(text):  # Many clients come at once when their token is changed.
+                stored = self.access().tokens[id].hash
+                if await trio.to_thread.run_sync(_verify, stored, secret):
+                    self._remember(stored, fingerprint_of(secret))
 
     def _fingerprint(self, token: Token) -> bytes:
         """That of the token's secret; empty if the node does not know it yet."""
         found = self._fingerprints.get(token.hash)
-        if found is None and (found := fingerprint_in(token.hash)):
+        if found is None:
+            found = fingerprint_in(token.hash)
             self._remember(token.hash, found)
         return found
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 import trio
+import trio.testing
 
 from quorate.primitives.errors import Code
 from quorate.primitives.levels import LEVEL_OF_ACCESS
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
-from quorate.shards.node.cluster_news import PATIENCE_S, QUESTION, ClusterNews
+from quorate.shards.gate.cluster_news import PATIENCE_S, QUESTION, ClusterNews
 from quorate.shards.system.records import level_record, switch_record
 from quorate.shards.system.state import SYSTEM_VOTERS_MAX
 from quorate.shards.system.timing import Timing
@@ -74,6 +75,28 @@ async def test_news_from_far_away_count_even_if_a_client_gave_up(election_ms, is
         answered(Code.OK, b"")
 
     async with trio.open_nursery() as nursery:
-        news = ClusterNews(lambda question, answered: nursery.start_soon(answer, answered), lambda: None)
-        assert await news.catch_up(Timing(election_ms)) == is_in_time
+        news = ClusterNews(
+            lambda question, answered: nursery.start_soon(answer, answered), lambda: None,
+            lambda: Timing(election_ms),
+        )
+        assert await news.catch_up() == is_in_time
     assert news.have_come
+
+
+async def test_callers_share_a_question_but_never_one_from_before_they_came(autojump_clock):
+    asked, informed = [], []
+    news = ClusterNews(lambda question, answered: asked.append(answered), lambda: None, lambda: Timing(500))
+
+    async def catch_up():
+        informed.append(await news.catch_up())
+
+    async with trio.open_nursery() as nursery:
+        for count in (1, 100):
+            for _ in range(count):
+                nursery.start_soon(catch_up)
+            await trio.testing.wait_all_tasks_blocked()
+        for number, served in enumerate((1, 101)):
+            assert len(asked) == number + 1
+            asked[number](Code.OK, b"")
+            await trio.testing.wait_all_tasks_blocked()
+            assert informed == [True] * served

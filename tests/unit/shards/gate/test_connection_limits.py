@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.shards.process.connection_limits import ConnectionLimit, counted_host
+from quorate.shards.gate.connection_limits import ConnectionLimit, counted_host
 
 
 def test_a_name_has_no_more_connections_than_allowed() -> None:

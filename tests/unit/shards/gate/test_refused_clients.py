@@ -7,7 +7,7 @@ import trio
 import trio.testing
 from structlog.testing import capture_logs
 
-from quorate.shards.process.refused_clients import ADDRESSES_MAX, WARNING_S, RefusedClients
+from quorate.shards.gate.refused_clients import ADDRESSES_MAX, WARNING_S, RefusedClients
 
 SILENT = "the client sent no HELLO within 5 s"
 

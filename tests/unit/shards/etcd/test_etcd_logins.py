@@ -8,9 +8,9 @@ import trio.testing
 
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
-from quorate.shards.etcd.rights import CHECK_S, Rights
+from quorate.shards.etcd.logins import Logins
 from quorate.shards.etcd.wire.refusals import BAD_TOKEN, PERMISSION_DENIED
-from quorate.shards.process.authenticator import Authenticator
+from quorate.shards.gate.gate import CHECK_S, Gate
 from quorate.shards.serving.calls import Failure
 from quorate.shards.system.access import ANY_TYPE, Access, Grant, Right, Token
 
@@ -26,37 +26,39 @@ class Cluster:
             True, {"alice": ("shop",), "bob": ()}, {"shop": (Grant(Right.READ, "shop", ANY_TYPE, "", True),)},
             {"t": TOKEN},
         )
+        self.gate = Gate(lambda: self.access)
 
-    def rights(self, namespace: str = "shop") -> Rights:
-        return Rights(Authenticator(lambda: self.access), namespace)
+    def logins(self, namespace: str = "shop") -> Logins:
+        return Logins(self.gate, namespace)
 
 
 def test_a_role_is_for_its_namespace_only() -> None:
     cluster = Cluster()
-    assert cluster.rights().denial(ALICE) == ""
-    assert cluster.rights("other").denial(ALICE) == PERMISSION_DENIED
+    assert cluster.logins().may_read(ALICE)
+    assert not cluster.logins("other").may_read(ALICE)
     for user in ("bob", "nobody", ""):
-        assert cluster.rights().denial(Caller("10.0.0.1", user)) == PERMISSION_DENIED
+        assert not cluster.logins().may_read(Caller("10.0.0.1", user))
 
 
 def test_a_token_must_still_exist_even_if_access_control_is_off_where_it_replaces_a_certificate() -> None:
     cluster = Cluster()
-    rights = cluster.rights()
+    logins = cluster.logins()
     caller = Caller("10.0.0.1", "alice", "t", needs_token=True)
-    assert rights.denial(caller) == ""
+    assert logins.may_read(caller)
     cluster.access = cluster.access._replace(is_on=False, tokens={})
-    assert rights.denial(caller) == BAD_TOKEN
-    assert rights.denial(ALICE) == ""
+    with pytest.raises(Failure, match=BAD_TOKEN), logins.kept(caller, logins.reading):
+        pytest.fail("it has begun")
+    assert logins.may_read(ALICE)
 
 
 def test_a_stream_ends_when_the_right_is_lost_and_others_go_on() -> None:
     cluster = Cluster()
-    rights = cluster.rights()
+    logins = cluster.logins()
     node = Caller("", is_trusted=True)
 
     async def stream(caller: Caller, ended: dict[Caller, str]) -> None:
         try:
-            with rights.kept(caller):
+            with logins.kept(caller, logins.reading):
                 await trio.sleep_forever()
         except Failure as failure:
             ended[caller] = failure.text
@@ -64,7 +66,7 @@ def test_a_stream_ends_when_the_right_is_lost_and_others_go_on() -> None:
     async def main() -> None:
         ended: dict[Caller, str] = {}
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(rights.run)
+            nursery.start_soon(cluster.gate.run)
             for caller in (ALICE, node):
                 nursery.start_soon(stream, caller, ended)
             await trio.sleep(10 * CHECK_S)
@@ -80,10 +82,10 @@ def test_a_stream_ends_when_the_right_is_lost_and_others_go_on() -> None:
 async def test_a_stream_from_before_access_control_ends_so_that_its_client_retries(autojump_clock) -> None:
     cluster = Cluster()
     cluster.access = cluster.access._replace(is_on=False)
-    rights = cluster.rights()
+    logins = cluster.logins()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(rights.run)
-        with pytest.raises(Failure) as ended, rights.kept(Caller("10.0.0.1")):
+        nursery.start_soon(cluster.gate.run)
+        with pytest.raises(Failure) as ended, logins.kept(Caller("10.0.0.1"), logins.reading):
             cluster.access = cluster.access._replace(is_on=True)
             await trio.sleep_forever()
         nursery.cancel_scope.cancel()
@@ -91,5 +93,6 @@ async def test_a_stream_from_before_access_control_ends_so_that_its_client_retri
 
 
 def test_a_stream_does_not_begin_without_the_right() -> None:
-    with pytest.raises(Failure, match="permission denied"), Cluster().rights("other").kept(ALICE):
+    logins = Cluster().logins("other")
+    with pytest.raises(Failure, match="permission denied"), logins.kept(ALICE, logins.reading):
         pytest.fail("it has begun")

@@ -1,4 +1,4 @@
-"""Counts client connections by address and by user, so that one of them cannot take all that a node has."""
+"""The limits of client connections at every port, and their counts by address and by user."""
 
 from __future__ import annotations
 
@@ -7,16 +7,31 @@ from typing import Final, NamedTuple
 
 from quorate.router.addresses import numeric_address
 
+GREETING_S: Final = 5.0
+"""A client has this long for its TLS handshake and its greeting together."""
+UNAUTHENTICATED_MAX: Final = 4096
+"""Connections of a port whose callers are not identified."""
+UNAUTHENTICATED_BYTES_MAX: Final = 16 << 20
+"""Their unfinished requests and unread answers together."""
+LINGERING_MAX: Final = 64
+"""So many of them may make calls, such as health checks, and stay longer than a greeting takes."""
+UNAUTHENTICATED_CALLS_MAX: Final = 16
+UNAUTHENTICATED_CALL_BYTES_MAX: Final = 4096
+"""One of them may have so many calls under way, each with so many bytes: enough to log in."""
+UNREAD_BYTES_MAX: Final = 1 << 20
+"""If a client leaves more answers than this unread, the node stops reading its requests."""
+UNREAD_S: Final = 40.0
+"""If it then reads none of them for this time, its connection is closed."""
 IPV6_NETWORK_BITS: Final = 64
-"""A computer mostly has all IPv6 addresses of such a network, so they count as one."""
+"""A host mostly has all IPv6 addresses of such a network, so they count as one."""
 
 
 class ClientLimits(NamedTuple):
     """How many connections of clients a port takes."""
 
     all: int
-    per_address: int
-    per_user: int
+    per_address: int | None = None
+    per_user: int | None = None
 
 
 class ConnectionLimit:

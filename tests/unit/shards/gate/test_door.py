@@ -1,0 +1,122 @@
+"""Unauthenticated connections give way to users, and cost little."""
+
+import gzip
+from functools import partial
+
+import pytest
+import trio
+import trio.testing
+
+from quorate.ops.nodes.new_tokens import new_token
+from quorate.router.grpc.status import Status
+from quorate.shards.access.audit import Caller
+from quorate.shards.gate.connection_limits import (
+    LINGERING_MAX,
+    UNAUTHENTICATED_BYTES_MAX,
+    UNAUTHENTICATED_CALLS_MAX,
+    UNAUTHENTICATED_MAX,
+    ClientLimits,
+)
+from quorate.shards.gate.door import Door, Entrance
+from quorate.shards.gate.gate import Denied, Gate
+from quorate.shards.system.access import Access
+from tests.helpers.etcd_port import serving
+from tests.helpers.grpcclient import prefixed
+from tests.unit.shards.gate.test_gate import gate_of, older_token
+
+
+class Visits:
+    """A door, and the numbers of the connections that it has closed."""
+
+    def __init__(self, *limits):
+        self.door, self.closed = Door(Gate(), "the port", ClientLimits(*limits)), []
+
+    def enter(self, number, address="10.0.0.1", *, user=None):
+        visit = self.door.enter(Caller(address), lambda denial: self.closed.append(number))
+        self.door.count_address(visit)
+        if user is not None:
+            self.door.admit(visit, Caller(address, user), visit.end)
+        return visit
+
+
+async def test_a_full_port_closes_its_oldest_unauthenticated_connection_and_never_a_users():
+    visits = Visits(3)
+    for number, user in enumerate(("alice", None, None, "bob", "carol")):
+        visits.enter(number, user=user)
+    assert visits.closed == [1, 2]
+    with pytest.raises(Denied, match="the port already has 3 clients"):
+        visits.enter(5)
+
+
+async def test_a_full_address_makes_room_only_among_its_own_connections():
+    visits = Visits(10, 1)
+    for number, address in enumerate(("10.0.0.1", "10.0.0.2", "10.0.0.2")):
+        visits.enter(number, address)
+    assert visits.closed == [1]
+
+
+async def test_unauthenticated_connections_are_limited_in_number_and_in_bytes():
+    visits = Visits(1 << 20)
+    entered = [visits.enter(number) for number in range(UNAUTHENTICATED_MAX + 1)]
+    assert visits.closed == [0]
+    for visit in entered[10:15]:
+        visits.door.weigh(visit, UNAUTHENTICATED_BYTES_MAX // 4)
+    assert visits.closed == [0, 10]
+
+
+async def test_only_the_newest_connections_that_call_without_a_user_stay(autojump_clock):
+    visits = Visits(1000)
+    for number in range(LINGERING_MAX + 3):
+        visit = visits.enter(number)
+        visit.is_greeted, visit.has_called = number != 0, number > 1
+    with trio.move_on_after(3 * visits.door.greeting_s):
+        await visits.door.run([], Entrance(print, bytes, None, None))
+    assert visits.closed == [0, 2]
+
+
+@pytest.mark.parametrize("make", [new_token, older_token])
+@pytest.mark.parametrize("is_compressed", [False, True])
+async def test_the_first_calls_of_a_user_may_be_many_and_large_and_those_of_others_may_not(
+    make, is_compressed
+):
+    text, token = make("alice")
+    large = bytes(100_000)
+    data = prefixed(gzip.compress(large) if is_compressed else large, is_compressed=is_compressed)
+    async with serving(gate=gate_of(token)) as stage:
+        for shown, status in ((text + "a", Status.UNAUTHENTICATED), (text, Status.OK)):
+            dialed = await stage.dial()
+            client = dialed.client
+            for _ in range(3 * UNAUTHENTICATED_CALLS_MAX):
+                stream = client.begin("/test/echo", [(b"token", shown.encode()), (b"grpc-encoding", b"gzip")])
+                client.send_raw(stream, data, is_end=True)
+            await dialed.until(partial(have_ended, client.replies.values()))
+            assert {reply.status for reply in client.replies.values()} == {status}
+
+
+def have_ended(replies):
+    return all(reply.has_ended for reply in replies)
+
+
+async def test_a_connection_loses_its_room_with_its_token_and_gets_it_back_with_the_next():
+    (old, one), (new, two) = new_token("alice"), new_token("alice")
+    known = [Access(True, {"alice": ()}, {}, {one.id: one, two.id: two})]
+    gate, large = Gate(lambda: known[0]), bytes(100_000)
+    async with serving(gate=gate) as stage:
+        dialed = await stage.dial()
+        assert (await dialed.call("echo", large, token=old)).status == Status.OK
+        known[0] = known[0]._replace(tokens={two.id: two})
+        stage.nursery.start_soon(gate.run)
+        await trio.testing.wait_all_tasks_blocked()
+        assert (await dialed.call("echo", large, token=old)).status == Status.UNAUTHENTICATED
+        assert (await dialed.call("echo", large, token=new)).status == Status.OK
+
+
+async def test_connections_with_tokens_count_for_their_user():
+    text, token = new_token("alice")
+    async with serving(gate=gate_of(token), limits=ClientLimits(10, 10, 1)) as stage:
+        assert (await (await stage.dial()).call("echo", b"", token=text)).status == Status.OK
+        second = await stage.dial()
+        second.client.call("/test/echo", b"", [(b"token", text.encode())])
+        await second.send()
+        await second.until_closed()
+        assert len(stage.service.peers) == 1
