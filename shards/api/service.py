@@ -27,7 +27,7 @@ from quorate.shards.api.errors import (
 from quorate.shards.api.invoking import METHODS, Invoker, invoker_of
 from quorate.shards.api.messages import class_of
 from quorate.shards.api.sessions import Session
-from quorate.shards.api.watches import watch
+from quorate.shards.api.watches import Stalls, watch
 from quorate.shards.gate.gate import Denied, Gate, Pass
 from quorate.shards.process.faults import Contained
 from quorate.shards.serving.calls import Peer
@@ -73,6 +73,7 @@ class Service:
         self.sessions: Final[dict[Hashable, Session]] = {}
         """By id; those for calls without a session by a tuple of their caller."""
         self._opening: Final = trio.Lock()
+        self._watch: Final = partial(watch, Stalls())
         self.unary: Final[dict[bytes, Unary]] = standard.unary(place.trouble)
         self.streaming: Final[dict[bytes, Streaming]] = standard.streaming(place.trouble) | {
             OPEN: partial(_reporting, self._open), BATCH: partial(_reporting, self._batch),
@@ -195,7 +196,7 @@ class Service:
         caller, invoker = await self._identify(exchange.peer), invoker_of(path)
         request = invoker.parse(await _first(exchange))
         session = await self._session(caller, invoker.session_id(request))
-        serve = {"taking": _take, "watching": watch}.get(invoker.kind, _list)
+        serve = self._watch if invoker.kind == "watching" else _take if invoker.kind == "taking" else _list
         with session.used():
             await serve(invoker, session, request, exchange)
 

@@ -2,21 +2,51 @@
 
 One change of an etcd key space can be many events, between which Python has no position. ``POSITION+N`` then
 stands for N events after that position.
+
+An open watch buffers some MiB while its program does not read, and a connection may have thousands. So only a
+few stalled watches stay open. The others close, and continue at their position when the program reads again.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
+
+import trio
 
 from quorate.primitives.errors import BadPosition, Unavailable, WatchOverflow
 from quorate.primitives.wire.position import Position
 from quorate.shards.api.invoking import Invoker
 from quorate.shards.api.sessions import Session
-from quorate.shards.serving.methods import Exchange, Pace
+from quorate.shards.serving.methods import UNREAD_BYTES_MAX, Exchange, Pace
+
+STALLED_MAX: Final = 16
+"""So many watches of a service may stay open for as long as their programs do not read."""
+STALL_S: Final = 0.05
+"""The others stay open for this long."""
 
 
-async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
-    """Serves a watch until it fails. One that has overflowed continues at its position."""
+class Stalls:
+    """The watches of one service that wait for their programs."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    async def outwait(self, exchange: Exchange) -> bool:
+        """Waits until the program has taken what was sent. Returns False if the watch has to close first."""
+        if self._count >= STALLED_MAX:
+            with trio.move_on_after(STALL_S) as limit:
+                await exchange.drained()
+            return not limit.cancelled_caught
+        self._count += 1
+        try:
+            await exchange.drained()
+        finally:
+            self._count -= 1
+        return True
+
+
+async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any, exchange: Exchange) -> None:
+    """Serves a watch until it fails. One that has overflowed or stalled continues at its position."""
     handle, options = invoker.open(await session.watcher(), request), invoker.arguments(request)
     wants_progress = options.pop("progress", False)  # Without it, the position of a quiet watch would age.
     text, _, number = options.pop("position", "").partition("+")
@@ -41,6 +71,8 @@ async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exch
                     continue
                 send(None)
                 async for event in events:
+                    if position is not None and exchange.unsent_bytes > UNREAD_BYTES_MAX:
+                        break  # Other streams crowd the connection. The event comes again.
                     is_change = event.kind != "progress"
                     seen += is_change
                     if sent and seen <= sent:
@@ -50,11 +82,15 @@ async def watch(invoker: Invoker, session: Session, request: Any, exchange: Exch
                     sent = 0 if position is None else seen  # A listing has nothing to count from.
                     send(event if is_change or wants_progress else None)
                     await pace.keep(exchange)
-                    await exchange.drained()
+                    if position is None:  # A listing cannot continue.
+                        await exchange.drained()
+                    elif not await stalls.outwait(exchange):
+                        break
         except (WatchOverflow, Unavailable) as error:
             if position is None or type(error) not in (WatchOverflow, Unavailable):
                 raise
-            options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
+        options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
+        await exchange.drained()
 
 
 def _lags(position: Position, known: Position) -> bool:

@@ -65,8 +65,8 @@ class Outbox:
 
     __slots__ = (
         "_answer_count", "_answers", "_answers_early", "_beats", "_early_min", "_keepalives", "_last_group",
-        "_last_raft", "_last_section", "_node", "counts", "effects", "internal", "over_quota",
-        "send",
+        "_last_raft", "_last_section", "_node", "counts", "effects", "event_bytes", "internal",
+        "over_quota", "send",
     )
 
     def __init__(self, node: NodeId, answers_early: int, counts: Counts | None = None) -> None:
@@ -78,6 +78,8 @@ class Outbox:
         self.over_quota: Callable[[int, str], object] | None = None
         """Takes the connection and the text of each refusal by a quota that a client of this node gets."""
         self.effects = Effects()
+        self.event_bytes: Final[dict[int, int]] = {}
+        """The bytes of new events that this round sends to each connection."""
         self._beats: dict[NodeId, list[bytes]] = {}
         self._answers: dict[int, AnswerWriter] = {}
         self._answer_count = 0
@@ -218,6 +220,8 @@ class Outbox:
             else:
                 effects.clients = answers
         self.effects = Effects()
+        if self.event_bytes:
+            self.event_bytes.clear()
         self._last_raft, self._last_section = None, b""
         return effects
 

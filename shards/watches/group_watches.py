@@ -37,6 +37,9 @@ SLICE_EVENTS: Final = 1000
 ROUND_BYTES: Final = 512 * 1024
 ROUND_EVENTS: Final = 4000
 """Approximate limits for what one round reads for all streams of a group."""
+CONNECTION_BYTES: Final = 8 << 20
+"""When a round has this many new events for a connection, its further streams continue from the history.
+Each watch gets a copy of an event, so credit alone would not bound a connection with many watches."""
 MARKS_A_FRAME_MAX: Final = 1000
 """Keeps the frame's envelope within its limit, whatever ids the client chose."""
 CONNECTIONS_A_MS: Final = 10
@@ -326,13 +329,15 @@ class GroupWatches:
     def _send_events(self, streams: Iterable[ServedWatch], parts: list[bytes], out: Outbox) -> None:
         size = sum(map(len, parts))
         pieces = [Piece(events) for events in _pieces(parts)]
-        pushed = self._pushed
+        pushed, event_bytes = self._pushed, out.event_bytes
         for stream in streams:
-            if stream.credit < size:  # Lacks credit: it continues from the history.
+            watch, connection = stream.request.watch, stream.connection
+            sent = event_bytes.get(connection, 0)
+            if stream.credit < size or sent >= CONNECTION_BYTES:  # It continues from the history.
                 self._fall_behind(stream, self._revision)
                 continue
             stream.credit -= size
-            watch, connection = stream.request.watch, stream.connection
+            event_bytes[connection] = sent + size
             for piece in pieces:
                 out.client(connection, piece.frame(watch))
             pushed[connection] = None
