@@ -352,6 +352,16 @@ class Connection:
         return self._ready + self._unsent
 
     @property
+    def unparsed_bytes(self) -> int:
+        """How many bytes of an unfinished frame or header block have come."""
+        return len(self._in) + (0 if self._block is None else len(self._block[2]))
+
+    def restrict(self, inflated_bytes_max: int) -> None:
+        """Lowers that bound for a client that is unauthenticated from now on, and forgets its headers."""
+        self.inflated_bytes_max = inflated_bytes_max
+        self._requests.clear()
+
+    @property
     def crowded_bytes(self) -> int:
         """How many bytes wait for the client, if many calls together have too much; else 0."""
         if self._unsent > CROWDED_BYTES and len(self._waiting) + len(self._stuck) > CROWDED_CALLS:
@@ -617,7 +627,9 @@ class Connection:
         """Decodes the headers of a request. Raises :class:`Malformed`."""
         changes = self._decoder.changes
         request = Request(self._decode(block))
-        if changes == self._decoder.changes and len(block) <= _REMEMBERED_BYTES_MAX:
+        # A short block can stand for a long list, which an unauthenticated client must not leave behind.
+        may_remember = len(block) <= _REMEMBERED_BYTES_MAX and self.inflated_bytes_max >= MESSAGE_BYTES_MAX
+        if may_remember and changes == self._decoder.changes:
             if self._requests_at != changes or len(self._requests) >= _REQUESTS_MAX:
                 self._requests.clear()
                 self._requests_at = changes
@@ -956,11 +968,11 @@ class Connection:
         for part in parts:
             self._enqueue(call, part)
 
-    def leave(self) -> None:
+    def leave(self, reason: str = "") -> None:
         """Tells the client to make further calls elsewhere. Those under way go on."""
         if self._last_taken < 0:
             self._last_taken = self._last
-            self._put(frame(GOAWAY, 0, 0, struct.pack(">II", self._last, NO_ERROR)))
+            self._put(frame(GOAWAY, 0, 0, struct.pack(">II", self._last, NO_ERROR) + reason.encode()))
 
     def _enqueue(self, call: Call, data: bytes) -> None:
         if call.is_over or call.status >= 0:

@@ -78,10 +78,14 @@ def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
                 authorization = authorization or value
             elif key == b"hasleader":
                 needs_leader = value == b"true"
-    given = token or authorization
+    return token_in(token or authorization), needs_leader
+
+
+def token_in(given: bytes) -> str:
+    """The token in the value of a header, which may begin with the scheme ``Bearer``."""
     if given[: len(_BEARER)].lower() == _BEARER:  # RFC 9110, 11.1: a scheme is case-insensitive.
         given = given[len(_BEARER) :].lstrip(b" ")
-    return given.decode("latin-1"), needs_leader
+    return given.decode("latin-1")
 
 
 def _check(headers: list[Field]) -> bytes:

@@ -94,7 +94,7 @@ class Session:
 
     def _end(self) -> None:
         self._is_over = True
-        if self._tell is not None and not self._life.cancel_called:
+        if self._tell is not None and (self._denial is not None or not self._life.cancel_called):
             self.client.driver.keeps_session = True  # Rule 1.
         for hold in self._holds.values():
             hold.held.leave_to_session()  # So a lock's delay applies, and a task counts its lost worker.
@@ -108,17 +108,15 @@ class Session:
         self._life.cancel()
 
     def lapse(self, denial: Denial) -> None:
-        """The gate no longer serves the caller: ends all calls. By rule 1 that releases nothing."""
-        self._denial = denial
-        for scope in self._uses:
-            scope.cancel()
-        if self._tell is None:
-            self.close()
+        """The gate no longer serves the caller: ends the session. By rule 1 that releases nothing."""
+        if not self.is_over:
+            self._denial = denial
+            self._life.cancel()
 
     @property
     def is_over(self) -> bool:
         """Whether it takes no more calls."""
-        return self._is_over or self._life.cancel_called or self._denial is not None
+        return self._is_over or self._life.cancel_called
 
     @contextmanager
     def used(self) -> Iterator[None]:

@@ -71,6 +71,10 @@ def _services() -> list[str]:
 def _state(trouble: Callable[[], str], data: bytes) -> str:
     if _parse("grpc.health.v1.HealthCheckRequest", data).service not in ("", *_services()):
         return "SERVICE_UNKNOWN"
+    return _health(trouble)
+
+
+def _health(trouble: Callable[[], str]) -> str:
     return "NOT_SERVING" if trouble() else "SERVING"
 
 
@@ -85,12 +89,12 @@ async def _check(trouble: Callable[[], str], peer: Peer, data: bytes) -> bytes:
 
 
 async def _watch(trouble: Callable[[], str], exchange: Exchange) -> None:
-    data, told = await exchange.receive() or b"", ""
-    while (state := _state(trouble, data)) != "SERVICE_UNKNOWN":
-        if state != told:
-            exchange.send(_told(told := state))
+    told = _state(trouble, await exchange.receive() or b"")
+    exchange.send(_told(told))
+    while told != "SERVICE_UNKNOWN":
         await trio.sleep(POLL_S)
-    exchange.send(_told(state))
+        if (state := _health(trouble)) != told:
+            exchange.send(_told(told := state))
     await trio.sleep_forever()
 
 

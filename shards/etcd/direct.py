@@ -221,6 +221,11 @@ class DirectCalls:
         begun.asked = begun.call.cancel = None
         return self._under_way.pop(begun, 0) is None
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a call is under way."""
+        return bool(self._under_way)
+
     def end_late(self, begun_by_ms: int, error: Exception) -> None:
         """Ends the calls that began by then."""
         failure = self._explain(error)

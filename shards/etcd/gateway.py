@@ -95,6 +95,11 @@ class _Session:
         self.ended: Final = trio.Event()
         self._begun = 0
 
+    @property
+    def is_used(self) -> bool:
+        """Whether a call is under way, with a task or direct."""
+        return self.uses > 0 or self.direct.is_busy
+
     def idle_s(self, now_s: float) -> float:
         """For how long nothing has used it. Direct calls count when this is asked."""
         if self.uses or self.direct.begun != self._begun:
@@ -250,7 +255,8 @@ class Gateway:
         await trio.lowlevel.checkpoint()
         if address != self._address:
             raise ConnectionRefusedError("other nodes are reached through this one")
-        if not (self._logins.may_read(caller) or (caller in self._sessions and self._sessions[caller].uses)):
+        session = self._sessions.get(caller)
+        if not (self._logins.may_read(caller) or (session is not None and session.is_used)):
             self._end(caller)  # It would dial again and again, and the audit log would have each refusal.
             raise ConnectionRefusedError("the caller may not read any more")
         return self._connect(caller)
@@ -280,6 +286,8 @@ class Gateway:
         try:
             with logins.kept(caller, logins.reading) if is_stream or waits else nullcontext():
                 yield session
+        except Failure as failure:
+            raise logins.explained(caller, failure) from None
         finally:
             session.uses -= 1
             session.used_s = trio.current_time()
@@ -319,7 +327,7 @@ class Gateway:
                 async with attach([self._address], partial(self._dial, caller), name=name) as client:
                     client.driver.soon = self._soon
                     if self._lines is not None:
-                        session = self._begun(client, self._lines)
+                        session = self._begun(caller, client, self._lines)
                         await self._offer(caller, session, opened)
         finally:
             if self._opening.get(caller) is opened:
@@ -352,7 +360,7 @@ class Gateway:
         is_crowded = len(self._sessions) >= CROWDED * self._callers_max
         most_s, now_s = REQUEST_S + LATE_S if is_crowded else IDLE_S, trio.current_time()
         for caller, session in list(self._sessions.items()):
-            if session.idle_s(now_s) >= most_s or not (session.uses or self._logins.may_read(caller)):
+            if session.idle_s(now_s) >= most_s or not (session.is_used or self._logins.may_read(caller)):
                 self._end(caller)
 
     @asynccontextmanager
@@ -363,10 +371,13 @@ class Gateway:
             client.driver.soon = self._soon
             yield self._space(client)
 
-    def _begun(self, client: Client, lines: Lines) -> _Session:
+    def _begun(self, caller: Caller, client: Client, lines: Lines) -> _Session:
         space, driver = self._space(client), client.driver
         space.keeper = lines.feed.space
-        direct = DirectCalls(driver, space.ref, self._view.headers, self._soon, failure_of, self.port.begin)
+        direct = DirectCalls(
+            driver, space.ref, self._view.headers, self._soon,
+            lambda error: self._logins.explained(caller, failure_of(error)), self.port.begin,
+        )
         return _Session(space, lines, self._random, driver, direct)
 
     # --- Direct calls ---------------------------------------------------------------------------------

@@ -117,10 +117,12 @@ class Logins:
             if denied.denial.cause == Cause.ANONYMOUS:  # Clients retry after this status, and then log in.
                 raise Failure(Status.UNAVAILABLE, LOG_IN) from None
             raise translated(denied.denial) from None
-        except Failure as failure:
-            # The engine refuses a revoked token first. Clients log in again only if they learn that reason.
-            denial = self._gate.denial(caller) if failure.code == Status.PERMISSION_DENIED else None
-            raise failure if denial is None else translated(denial) from None
+
+    def explained(self, caller: Caller, failure: Failure) -> Failure:
+        """The failure of a call, with the true reason if its token has ended meanwhile. The engine only says
+        that the call is not permitted, and clients log in again only if they learn why."""
+        denial = self._gate.denial(caller) if failure.code == Status.PERMISSION_DENIED else None
+        return translated(denial) if denial is not None and denial.cause == Cause.TOKEN else failure
 
     def _failure(self, denied: Denied) -> Failure:
         self.unauthenticated_calls += denied.denial.cause in (Cause.ANONYMOUS, Cause.TOKEN)

@@ -61,22 +61,26 @@ class ClusterNews:
                 self._waiting.unpark()  # The next caller asks now.
         return self._answered >= wanted
 
-    async def _ask_once(self) -> None:
-        answered = trio.Event()
+    def ask_ahead(self, done: Callable[[], object] = lambda: None) -> None:
+        """Asks without waiting for the answer. ``done`` is called when one has come, with or without news."""
         number = self._asked = self._asked + 1
 
         def take(code: int, result: bytes) -> None:
             if code == Code.OK:  # It counts even if the caller has given up.
                 self.have_come, self._answered = True, max(self._answered, number)
                 self._waiting.unpark_all()
-            answered.set()
+            done()
 
+        self._ask(QUESTION, take)
+        self._wake()
+
+    async def _ask_once(self) -> None:
+        answered, before = trio.Event(), self._answered
         self._is_asking = True
         try:
-            self._ask(QUESTION, take)
-            self._wake()
+            self.ask_ahead(answered.set)
             await answered.wait()
-            if self._answered < number:
+            if self._answered == before:
                 await trio.sleep(_PAUSE_S)
         finally:
             self._is_asking = False

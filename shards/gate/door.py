@@ -92,6 +92,10 @@ class Door:
         self._visits: Final[dict[Visit, None]] = {}
         self._unauthenticated: Final[OrderedDict[Visit, None]] = OrderedDict()
         """Oldest first."""
+        # A standby cannot tell which of its connections to close, and it has fewer than this process. So this
+        # door has to close them before the standby is full.
+        share = max(LINGERING_MAX, limits.all // 8) if gate.relay_key else UNAUTHENTICATED_MAX
+        self._unauthenticated_max: Final = min(share, UNAUTHENTICATED_MAX)
         self._kept: Final[OrderedDict[Visit, int]] = OrderedDict()
         """The bytes that the port keeps for each of them, if any."""
         self._kept_bytes = 0
@@ -158,7 +162,7 @@ class Door:
         visit.user, visit.since_s = "", trio.current_time()
         self._unauthenticated[visit] = None
         self._unauthenticated.move_to_end(visit)
-        if len(self._unauthenticated) > UNAUTHENTICATED_MAX:
+        if len(self._unauthenticated) > self._unauthenticated_max:
             self._make_room()
         self._timer.unpark()
 
@@ -171,6 +175,8 @@ class Door:
             self._kept[visit] = size
         else:
             self._kept.pop(visit, None)
+        if size > UNAUTHENTICATED_BYTES_MAX // 2:  # Its token has ended. Closing all others would not help.
+            self.end(visit, _DISPLACED)
         while self._kept_bytes > UNAUTHENTICATED_BYTES_MAX:
             self.end(next(iter(self._kept)), _DISPLACED)
 

@@ -200,6 +200,8 @@ class Gate:
         swept: tuple[Access, list[str]] = NO_ACCESS, []
         while True:
             access, now_s = self.access(), time.time()
+            if self._news is not None and access.users and not self._news.have_come:
+                self._news.ask_ahead()  # The first caller may come in an outage, when there are none.
             expired = [id for id in access.expires if access.has_expired(id, now_s)]
             if access is not swept[0] or expired != swept[1]:
                 swept = access, expired

@@ -188,6 +188,11 @@ async def serve_operators(config: NodeConfig, standby: OnDatabase) -> None:
             gate = Gate(credentials=needed)
             port = HttpPort(None, hosts, gate, needs_tls=needed is not None, standby=standby)
             nursery.start_soon(port.run, admin)
+            if needed is not None:
+                nursery.start_soon(
+                    keep_running, "reading the certificates", follow_files, needed, config.advertise[:1],
+                    (gate,), CertificateNews([], {}),
+                )
         if config.health is not None:
             hosts = host_names(config.advertise[0], config.health[0])
             nursery.start_soon(HttpPort(None, hosts, only_health=True, standby=standby).run, health)

@@ -1,6 +1,7 @@
 """A standby's ports for clients. It passes their connections on to the active process, byte for byte.
 
-The active process's gate judges each caller. A label before the first byte tells it the caller's address.
+Only the active process can read who calls, so its gate applies all limits. A label before the first byte
+tells it the caller's address.
 
 A connection is accepted only once the active process has answered. Until then it waits in the listener's
 queue, and the node gets that listener if this process takes over. So programs that start during a takeover
@@ -22,12 +23,8 @@ import trio
 
 from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
-from quorate.shards.access.audit import Caller
 from quorate.shards.database.journal import Report
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
-from quorate.shards.gate.connection_limits import ClientLimits
-from quorate.shards.gate.door import Door
-from quorate.shards.gate.gate import Denied, Gate
 from quorate.shards.gate.relayed import label_of
 from quorate.shards.peers.mux import is_wildcard
 from quorate.shards.process.certificate import hosts_of, is_named
@@ -66,7 +63,7 @@ def describe_ports(config: NodeConfig) -> str:
 class StandbyPorts(SystemNetwork):
     """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
 
-    __slots__ = ("_config", "_door", "_listeners", "_own", "_roles", "_warned")
+    __slots__ = ("_config", "_listeners", "_most", "_own", "_passed", "_roles", "_warned")
 
     def __init__(self, config: NodeConfig, roles: Roles) -> None:
         self._config: Final = config
@@ -74,9 +71,9 @@ class StandbyPorts(SystemNetwork):
         self._own: Final[dict[str, str]] = json.loads(roles.settings.ports)["ports"]
         self._listeners: Final[dict[Address, _Listeners]] = {}
         files, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        most = 1 << 20 if files == resource.RLIM_INFINITY else files // 4  # Each takes two descriptors.
-        limits = ClientLimits(most, config.clients_per_address or most - most // 10)
-        self._door: Final = Door(Gate(), "this standby", limits)
+        self._most: Final = 1 << 20 if files == resource.RLIM_INFINITY else files // 4
+        """How many connections may be passed on. Each takes two descriptors, and the cache needs some."""
+        self._passed = 0
         self._warned: Final[dict[str, str]] = {}
 
     async def listen(self, host: str, port: int) -> _Listeners:
@@ -169,7 +166,7 @@ class StandbyPorts(SystemNetwork):
         while True:
             await trio.lowlevel.wait_readable(listener.socket)
             try:
-                if self._door.connections >= self._door.limits.all:
+                if self._passed >= self._most:
                     raise OSError("this standby has too many connections")
                 onward = await open_stream(*target, DIAL_S)
             except OSError as error:
@@ -191,22 +188,20 @@ class StandbyPorts(SystemNetwork):
                 start(self._pass_on, client, onward)
 
     async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream) -> None:
-        door, active, shown = self._door, self._active(), Caller(host_of(client))
+        active = self._active()
         key = bytes.fromhex("" if active is None else json.loads(active.ports or "{}").get("key", ""))
-        with client.socket, onward.socket, suppress(Denied, trio.BrokenResourceError):  # The door logs why.
-            visit = door.enter(shown, lambda denial: None)
-            try:
-                door.count_address(visit)
-                door.admit(visit, shown, visit.end)  # Only the active process can read who calls.
+        self._passed += 1
+        try:
+            with client.socket, onward.socket, suppress(trio.BrokenResourceError):
                 limit_silence(client)
                 if key:
-                    await onward.send_all(label_of(shown.address, key))
+                    await onward.send_all(label_of(host_of(client), key))
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_copy, client, onward)
                     await _copy(onward, client)
                     nursery.cancel_scope.cancel()
-            finally:
-                door.leave(visit)
+        finally:
+            self._passed -= 1
 
     async def _close(self, address: Address) -> None:
         for listener in self._listeners.pop(address, ()):

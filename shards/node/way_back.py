@@ -7,6 +7,7 @@ data anyway. The node asks group 0 to log a user with the token in the file, and
 from __future__ import annotations
 
 import os
+import time
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +36,14 @@ def leave_token(directory: Path, token: Token) -> None:
             os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
         file.write(pack(list(token)))
     part.replace(directory / FILE)
+
+
+def is_taken(directory: Path) -> bool:
+    """Waits until the node has passed the token on to the cluster. False if it has not done so in time."""
+    due_s = time.monotonic() + 2.5 * LOOK_S
+    while (is_left := (directory / FILE).exists()) and time.monotonic() < due_s:
+        time.sleep(LOOK_S / 20)  # Another process removes the file.
+    return not is_left
 
 
 async def take_tokens(directory: Path, cluster: ClusterAccess) -> None:

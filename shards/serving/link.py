@@ -29,6 +29,9 @@ SLICE_BYTES: Final = 1 << 20
 """After sending so much to one client, the node does other work."""
 SCREENED_BYTES: Final = 1024
 """The node screens an unauthenticated client after each so many bytes. A call costs it only a dozen."""
+CALL_BYTES: Final = 10 * 1024
+HEADER_BYTES: Final = 128
+"""About what the objects of a call with its task take, and those of each of its headers."""
 FAILED: Final = "the server could not answer this call; its log says why"
 
 
@@ -104,7 +107,7 @@ class Link:
         self.wire: Final = wire
         self.connection: Final = Connection(dialect.overloaded)
         self.dialect: Final = dialect
-        self.connection.inflated_bytes_max = UNAUTHENTICATED_CALL_BYTES_MAX
+        self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
         self.is_admitted = False
         """Whether the gate has identified a caller on this connection. Methods still check each call."""
         self.is_checked = False
@@ -113,7 +116,7 @@ class Link:
         self._unscreened = b""
         """What has arrived and waits for that."""
         self._held_bytes = 0
-        """The requests of an unauthenticated client, as last counted."""
+        """The calls of an unauthenticated client, as last counted."""
         self._admitted_calls: set[Call] = set()
         """Calls that began before the gate took its admission back. Refusing one would say that it has had no
         effect."""
@@ -140,8 +143,8 @@ class Link:
 
     @property
     def is_known(self) -> bool:
-        """Whether the client has shown which protocol it speaks."""
-        return self.connection.is_greeted or self._plain is not None
+        """Whether the client has sent the preface of HTTP/2, or the head of a request of HTTP/1."""
+        return self.connection.is_greeted if self._plain is None else self._plain.has_asked
 
     @property
     def is_used(self) -> bool:
@@ -217,6 +220,7 @@ class Link:
 
     def _take_screened(self, data: bytes) -> None:
         at = 0
+        self._screen()  # Calls that wait for the gate must not pile up, so no more is parsed before this.
         while not (self.is_checked or self.wire.is_lost):
             end = len(data) if self.is_admitted or self._plain is not None else at + SCREENED_BYTES
             events, at = self._receive(data[at:end]), end
@@ -276,7 +280,7 @@ class Link:
         token."""
         self.is_admitted = False
         self._admitted_calls = {call for call in self._under_way() if call.is_answered}
-        self.connection.inflated_bytes_max = UNAUTHENTICATED_CALL_BYTES_MAX
+        self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
         self.go_on()
 
     def go_on(self) -> None:
@@ -285,8 +289,19 @@ class Link:
             self._tasks.finished(self)
 
     def _weigh(self) -> None:
-        unsent = self.connection.queued_bytes if self._plain is None else self._plain.kept_bytes
-        self._tasks.weigh(self, self._held_bytes + len(self._unscreened) + unsent + self.wire.queued_bytes)
+        connection, plain = self.connection, self._plain
+        kept = connection.queued_bytes + connection.unparsed_bytes if plain is None else plain.kept_bytes
+        self._tasks.weigh(self, self._held_bytes + len(self._unscreened) + kept + self.wire.queued_bytes)
+
+    def turn_away(self, reason: str) -> None:
+        """Tells a client of HTTP/2 why the gate closes its connection, and which calls have had no effect."""
+        connection = self.connection
+        if connection.is_greeted:
+            for call in connection.under_way():
+                if call.request.is_grpc and not call.is_answered:
+                    connection.fail(call, Status.RESOURCE_EXHAUSTED, reason)
+            connection.leave(reason)
+            self.wire.send(connection.take())
 
     # --- Calls ----------------------------------------------------------------------------------------------
 
@@ -297,7 +312,7 @@ class Link:
                     call.cancel()
             elif call.take is not None:
                 call.take(message, is_end)
-            elif not call.is_answered:
+            elif not (call.is_answered or call.is_over):  # The gate may have closed the connection.
                 call.is_answered = True
                 if call.request.is_grpc:
                     self._begin(call, message, is_end)
@@ -397,7 +412,7 @@ class Link:
         else:
             self._wait_for_reader()
         if not self.is_admitted:
-            self._held_bytes = sum([call.held for call in self._under_way()])
+            self._held_bytes = sum([_weight(call) for call in self._under_way()])
             self._weigh()
         room = self.room
         if room is not None and not self.connection.crowded_bytes:
@@ -423,6 +438,11 @@ class Link:
         for call in self.connection.abandon() if self._plain is None else self._plain.abandon():
             if call.cancel is not None:
                 call.cancel()
+
+
+def _weight(call: Call) -> int:
+    headers = sum([HEADER_BYTES + len(name) + len(value) for name, value in call.request.headers])
+    return CALL_BYTES + headers + call.held
 
 
 Direct = Callable[[Link, Call, bytes], None]

@@ -57,6 +57,8 @@ class PlainHttp:
         """The request that is being read or answered. Later ones wait."""
         self.is_open = True
         """Whether the connection goes on once everything is sent."""
+        self.has_asked = False
+        """Whether the head of a request has come."""
         self.has_work = False
         """Whether :meth:`advance` may go on without further data."""
 
@@ -165,7 +167,7 @@ class PlainHttp:
             if name == b"authorization" or name.startswith(PLAIN_PREFIX):
                 headers.append((name, value))
         call = Call(0, Request(headers))
-        self.call = call
+        self.call, self.has_asked = call, True
         if is_socket:
             self._upgrade(call, given, events)
         elif self._http.they_are_waiting_for_100_continue:

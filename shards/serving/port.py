@@ -352,10 +352,7 @@ class Port:
             self.door.weigh(client.visit, size)
 
     def _deny(self, link: Link, denial: Denial) -> None:
-        """Closes a connection that the gate refuses. A client of HTTP/2 learns which calls have begun."""
-        if link.connection.is_greeted:
-            link.connection.leave()
-            link.wire.send(link.connection.take())
+        link.turn_away(denial.text)
         self._close(link)
 
     # --- Connections ----------------------------------------------------------------------------------------

@@ -4,6 +4,7 @@ import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
+from functools import partial
 
 import pytest
 
@@ -11,6 +12,8 @@ import quorate.blocking
 from quorate.bench.postgres.relay import Relay
 from quorate.bench.postgres.server import url_of
 from quorate.ops.cli import app
+from quorate.router.wire.connection import encode_hello
+from quorate.router.wire.frames import FrameKind
 from tests.helpers.devprocess import free_port
 from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.api import Api
@@ -72,12 +75,24 @@ def test_each_port_of_a_standby_leads_to_the_active_process_and_serves_after_its
 
 
 @slow
-def test_one_address_cannot_take_all_connections_of_a_standby(cluster):
-    cluster.start(0)
-    cluster.start(1, "--clients-per-address", "1")
-    with through(cluster, 1), closing(dial(cluster.addresses[1])) as second:
-        assert second.recv(1) == b""
-        cluster.wait_for_log(1, "127.0.0.1 already has 1 connections")
+def test_a_client_behind_a_standby_counts_for_its_own_address_and_displaces_silent_ones(cluster):
+    for number in range(2):
+        cluster.start(number, "--clients-per-address", "1")
+    wait_until(lambda: listens(cluster.addresses[1]))
+
+    def answer(connection):
+        connection.sendall(encode_hello("test"))
+        return connection.recv(4096)
+
+    host, port = cluster.addresses[1].split(":")
+    connect = partial(socket.create_connection, (host, int(port)), GUARD_S)
+    with connect(("127.0.0.8", 0)) as other, connect(("127.0.0.9", 0)) as silent:
+        assert answer(other)[4] == FrameKind.WELCOME
+        with connect(("127.0.0.9", 0)) as user:
+            assert b"closes the oldest" in silent.recv(4096)
+            assert answer(user)[4] == FrameKind.WELCOME
+            with connect(("127.0.0.9", 0)) as surplus:
+                assert b"127.0.0.9 already has 1 connections" in surplus.recv(4096)
 
 
 @slow

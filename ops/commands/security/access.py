@@ -74,7 +74,7 @@ def recover(directory: Directory, /) -> int:
         The data directory of a node of the cluster. With a database: the --data of the active process.
     """
     from quorate.ops.nodes.new_tokens import new_token
-    from quorate.shards.node.way_back import USER, leave_token
+    from quorate.shards.node.way_back import USER, is_taken, leave_token
     from quorate.shards.store.directory import DirectoryRefused, is_cache, node_of
 
     text, token = new_token(USER, "made by `quorate access recover`")
@@ -86,7 +86,8 @@ def recover(directory: Directory, /) -> int:
         raise Failure(str(error)) from None
     except OSError as error:
         raise Failure(f"cannot write to {directory}: {(error.strerror or str(error)).lower()}") from None
-    notice("the token works within seconds if the node runs, else once it has started")
+    if not is_taken(directory):
+        notice("the token works once the node runs and its cluster has a leader")
     write_line(text)
     return DONE
 

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from starlette.requests import Request
 
 from quorate.router.addresses import numeric_address
+from quorate.router.grpc.requests import token_in
 from quorate.shards.access.audit import Caller
 from quorate.shards.access.standing import Cause, Denial
 from quorate.shards.gate.door import Door, Visit
@@ -19,7 +20,6 @@ READING: Final = Need("dashboard", Right.READ)
 CHANGING: Final = Need("dashboard change", Right.ADMIN)
 _BAD_TOKEN: Final = "This token is not valid."
 _OF_PROXIES: Final = ("forwarded", "x-forwarded-for", "x-real-ip", "via")
-_BEARER: Final = "bearer "
 
 
 class Refusal(NamedTuple):
@@ -35,7 +35,7 @@ async def admit(door: Door, request: Request, need: Need) -> Caller | Refusal:
     that reaches the port may read, and changes need a certificate or a program on this host."""
     visit: Visit = request.scope[VISIT]
     gate, header = door.gate, request.headers.get("authorization", "")
-    token = header[len(_BEARER) :].strip() if header.lower().startswith(_BEARER) else header
+    token = token_in(header.encode("latin-1"))
     caller = visit.shown
     try:
         caller = await gate.identify(visit.shown, token)

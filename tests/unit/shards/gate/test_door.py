@@ -8,8 +8,10 @@ import trio
 import trio.testing
 
 from quorate.ops.nodes.new_tokens import new_token
+from quorate.primitives.errors import Code
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
+from quorate.shards.gate.cluster_news import ClusterNews
 from quorate.shards.gate.connection_limits import (
     LINGERING_MAX,
     UNAUTHENTICATED_BYTES_MAX,
@@ -20,8 +22,10 @@ from quorate.shards.gate.connection_limits import (
 from quorate.shards.gate.door import Door, Entrance
 from quorate.shards.gate.gate import Denied, Gate
 from quorate.shards.system.access import Access
+from quorate.shards.system.timing import USUAL
 from tests.helpers.etcd_port import serving
 from tests.helpers.grpcclient import prefixed
+from tests.helpers.router_server import until
 from tests.unit.shards.gate.test_gate import gate_of, older_token
 
 
@@ -116,7 +120,41 @@ async def test_connections_with_tokens_count_for_their_user():
     async with serving(gate=gate_of(token), limits=ClientLimits(10, 10, 1)) as stage:
         assert (await (await stage.dial()).call("echo", b"", token=text)).status == Status.OK
         second = await stage.dial()
-        second.client.call("/test/echo", b"", [(b"token", text.encode())])
-        await second.send()
+        refused = await second.call("direct", b"fail", token=text)  # It would end with INTERNAL if it began.
+        assert (refused.status, refused.text) == (
+            Status.RESOURCE_EXHAUSTED, "'alice' already has 1 connections to the port"
+        )
         await second.until_closed()
-        assert len(stage.service.peers) == 1
+
+
+async def test_the_headers_of_unauthenticated_calls_count_as_their_memory():
+    headers = [(b"x", b"y" * 3000)] * 5
+    async with serving(gate=gate_of(new_token("alice")[1])) as stage:
+        dialed = [await stage.dial() for _ in range(UNAUTHENTICATED_BYTES_MAX // (16 * 15_000) + 1)]
+        for one in dialed:
+            for _ in range(UNAUTHENTICATED_CALLS_MAX):
+                one.client.begin("/test/chat", headers)
+            await one.send()
+        await dialed[0].until_closed()
+        assert stage.port.door.refused.crowded
+
+
+async def test_calls_with_unknown_tokens_do_not_pile_up_while_the_cluster_is_asked():
+    asked = []
+    news = ClusterNews(lambda question, answered: asked.append(answered), lambda: None, lambda: USUAL)
+    async with serving(gate=gate_of(new_token("alice")[1], news=news)) as stage:
+        dialed = await stage.dial()
+        for number in range(1000):
+            dialed.client.call("/test/wait", b"", [(b"token", b"quorate_%d_secret" % number)])
+        await dialed.send()
+        for number in range(100):
+            await until(lambda: len(asked) > number)  # noqa: B023  # at once
+            assert stage.service.running < 4 * UNAUTHENTICATED_CALLS_MAX
+            asked[number](Code.OK, b"")
+
+
+async def test_the_beginning_of_a_request_of_http_1_is_no_greeting():
+    async with serving(greeting_s=0.1) as stage:
+        slow = await stage.connect()
+        await slow.send_all(b"G")
+        assert await slow.receive_some() == b""

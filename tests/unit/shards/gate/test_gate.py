@@ -91,3 +91,14 @@ async def test_the_cluster_is_asked_only_once_about_a_token_that_it_lacks():
     unknown, _ = new_token("alice")
     assert await gate.decide(HERE, unknown) == gate.look(HERE, unknown) == BAD_TOKEN
     assert len(asked) == 1
+
+
+async def test_a_node_with_users_gets_its_news_before_the_first_caller_comes(autojump_clock):
+    codes = [Code.OK, Code.UNAVAILABLE]
+    text, token = new_token("alice")
+    news = ClusterNews(lambda question, answered: answered(codes.pop(), b""), lambda: None, lambda: USUAL)
+    gate = gate_of(token, news=news)
+    assert gate.look(HERE, text) is None
+    with trio.move_on_after(10):
+        await gate.run()
+    assert isinstance(gate.look(HERE, text), Caller)
