@@ -13,11 +13,22 @@ PATHS = {
     "Put": "etcdserverpb.KV", "Range": "etcdserverpb.KV", "DeleteRange": "etcdserverpb.KV",
     "Txn": "etcdserverpb.KV", "LeaseGrant": "etcdserverpb.Lease", "LeaseRevoke": "etcdserverpb.Lease",
     "Status": "etcdserverpb.Maintenance", "MemberList": "etcdserverpb.Cluster",
-    "Alarm": "etcdserverpb.Maintenance",
+    "Alarm": "etcdserverpb.Maintenance", "LeaseKeepAlive": "etcdserverpb.Lease",
+    "Watch": "etcdserverpb.Watch",
     "Authenticate": "etcdserverpb.Auth", "Lock": "v3lockpb.Lock", "Unlock": "v3lockpb.Lock",
     "Campaign": "v3electionpb.Election", "Proclaim": "v3electionpb.Election",
 }
 """The services of the methods."""
+
+
+def path_of(method: str) -> str:
+    """``Put`` as gRPC names it."""
+    return f"/{PATHS[method]}/{method}"
+
+
+def request_of(method: str, fields: Fields) -> bytes:
+    """The encoded request of a method."""
+    return encode(f"{method}Request", fields)
 
 
 class Refused(Exception):
@@ -33,8 +44,7 @@ class EtcdClient(Connection):
 
     def ask(self, method: str, **fields: Any) -> Fields:
         """Makes a call. Raises Refused."""
-        request = encode(f"{method}Request", fields)
-        status, text, answer = self.call(f"/{PATHS[method]}/{method}", request)
+        status, text, answer = self.call(path_of(method), request_of(method, fields))
         if status:
             raise Refused(status, text)
         return fields_of(f"{method}Response", answer)

@@ -63,15 +63,7 @@ class Stream:
         return self
 
     def __next__(self):
-        reply, api = self.reply, self.api
-        while not reply.messages and reply.status is None:
-            if not (data := api.socket.recv(1 << 20)):
-                raise ConnectionResetError
-            api.grpc.receive(data)
-            api.socket.sendall(api.grpc.take())
-        if reply.messages:
-            return message(self.method, "Response").FromString(reply.messages.pop(0))
-        raise Failed(reply) if reply.status else StopIteration
+        return message(self.method, "Response").FromString(self.api.receive(self.reply))
 
 
 class Api:
@@ -91,6 +83,17 @@ class Api:
 
     def __exit__(self, *_):
         self.socket.close()
+
+    def receive(self, reply):
+        """The next message of a call. Raises Failed, or StopIteration if the call has ended well."""
+        while not reply.messages and reply.status is None:
+            if reply.reset is not None or not (data := self.socket.recv(1 << 20)):
+                raise ConnectionResetError
+            self.grpc.receive(data)
+            self.socket.sendall(self.grpc.take())
+        if reply.messages:
+            return reply.messages.pop(0)
+        raise Failed(reply) if reply.status else StopIteration
 
     def open(self, timeout=600, **fields):
         """Opens the session of later calls. The test sends the pings."""
@@ -119,12 +122,12 @@ class Api:
 
 
 @contextmanager
-def proxy(url, planted=""):
+def proxy(url, planted="", **variables):
     """Runs ``quorate proxy`` after the code ``planted``. Its process has the attribute ``address``."""
     program = f"{planted}\nfrom quorate.ops.cli.main import main\nmain()"
     command = [sys.executable, "-P", "-c", program, "proxy", "--url", url, "--listen", "127.0.0.1:0"]
     with subprocess.Popen(
-        command, env=environment(QUORATE_PROXY_SECRET=SECRET), stdout=subprocess.PIPE, text=True
+        command, env=environment(QUORATE_PROXY_SECRET=SECRET, **variables), stdout=subprocess.PIPE, text=True
     ) as process:
         try:
             process.address = process.stdout.readline().split()[1]
