@@ -49,22 +49,6 @@ def assert_served_and_bounded(way, growth):
     assert growth.mib < GROWTH_MIB
 
 
-@rule("crowd")
-def test_a_thousand_unauthenticated_connections_keep_no_user_out(growth, way):
-    way.store()
-    beginnings = way.unfinished()
-
-    def join(number):
-        if number % 5 == 0:  # Nothing at all, or the beginning of a TLS record.
-            push(way.dial_tcp(), b"\x16\x03\x01\x3f\xff" + bytes(16000) if number % 10 else b"")
-        elif link := dial(way):
-            push(link, beginnings[number % len(beginnings)])
-
-    with growth.of(way.pids), ThreadPoolExecutor(DIALLING) as threads:
-        list(threads.map(join, range(CROWD)))
-        assert_served_and_bounded(way, growth)
-
-
 @rule("bad-logins")
 def test_a_flood_of_bad_logins_keeps_no_user_out(growth, way):
     expired, random = way.site.user(way.role, lifetime_s=0.1), Random(0)
@@ -86,4 +70,20 @@ def test_a_flood_of_bad_logins_keeps_no_user_out(growth, way):
         links = list(filter(None, threads.map(dial, FLOOD * [way])))
         for link, data in zip(links, logins, strict=False):  # All at once.
             push(link, data)
+        assert_served_and_bounded(way, growth)
+
+
+@rule("crowd")
+def test_a_thousand_unauthenticated_connections_keep_no_user_out(growth, way):
+    way.store()
+    beginnings = way.unfinished()
+
+    def join(number):
+        if number % 5 == 0:  # Nothing at all, or the beginning of a TLS record.
+            push(way.dial_tcp(), b"\x16\x03\x01\x3f\xff" + bytes(16000) if number % 10 else b"")
+        elif link := dial(way):
+            push(link, beginnings[number % len(beginnings)])
+
+    with growth.of(way.pids), ThreadPoolExecutor(DIALLING) as threads:
+        list(threads.map(join, range(CROWD)))
         assert_served_and_bounded(way, growth)
