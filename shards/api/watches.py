@@ -90,6 +90,7 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
             if position is None or type(error) not in (WatchOverflow, Unavailable):
                 raise
         options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
+        event = events = None  # They may be large, and the wait long.
         await exchange.drained()
 
 

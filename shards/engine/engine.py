@@ -42,6 +42,7 @@ from quorate.shards.group.timers import TimerTurns
 from quorate.shards.jobs.hash_turns import HashTurns
 from quorate.shards.jobs.leader_balancer import LeaderBalancer
 from quorate.shards.jobs.replica_comparisons import ReplicaComparisons
+from quorate.shards.messages.congestion import PEER
 from quorate.shards.messages.forwarding import Forwarding
 from quorate.shards.messages.outbox import Outbox
 from quorate.shards.ports.effects import Effects
@@ -169,8 +170,9 @@ class Engine:
         """What takes the answers to the requests of each part of this node."""
         self._handlers: Final[dict[str, Callable[..., None]]] = {
             "sections": self._on_sections, "frame": self._dispatch.frame, "synced": self._on_synced,
-            "propose": self._on_propose, "up": self._on_up, "down": self._peers.down,
+            "propose": self._on_propose, "up": self._on_up, "down": self._on_down,
             "opened": self._serving.opened, "closed": self._serving.closed, "proven": self._on_proven,
+            "congestion": self.out.congestion.change,
         }
 
     # --- Replicas -----------------------------------------------------------------------------------
@@ -281,6 +283,10 @@ class Engine:
         """A peer's connection is lost."""
         self._inbox.append(("down", node))
 
+    def peer_congested(self, node: NodeId, is_congested: bool) -> None:
+        """Too many answers wait for a peer's connection, or no longer."""
+        self._inbox.append(("congestion", node, PEER, is_congested))
+
     def peer_sections(self, node: NodeId, payload: bytes) -> None:
         """A frame with sections arrived from a peer. If they violate the protocol, the round's effects name
         the peer."""
@@ -298,6 +304,10 @@ class Engine:
     def client_frame(self, connection: int, kind: int, payload: bytes) -> None:
         """A frame arrived from a client, after its handshake."""
         self._inbox.append(("frame", connection, kind, payload))
+
+    def client_congested(self, connection: int, is_congested: bool) -> None:
+        """Too many answers wait for a client's connection, or no longer."""
+        self._inbox.append(("congestion", self.node, connection, is_congested))
 
     def client_closed(self, connection: int) -> None:
         """A client's connection is closed."""
@@ -331,6 +341,9 @@ class Engine:
         inbox, self._inbox = self._inbox, []
         for event in inbox:
             self._handlers[event[0]](now_ms, *event[1:])
+        if self.out.congestion.may_resume:
+            for origin, group, record in self.out.congestion.resumed():
+                self.routing.route(origin, group, record)
         self._tick(now_ms)
         self.writer.retry()
         self.snapshots.take_over()
@@ -539,6 +552,8 @@ class Engine:
             return self.settings.stall_retry_ms
         if self.here.active or self._inbox or self.out.internal or self._replicas.are_missing:
             return 0
+        if self.out.congestion.may_resume:
+            return 0
         if self._ticks.are_new:
             drivers = self.here.awake.values()
             self._ticks.plan_sleep(
@@ -570,6 +585,10 @@ class Engine:
         self._peers.up(now_ms, node, boot_id, levels)
         self.snapshots.peer_up(now_ms, node, boot_id)
         self._jobs.state_hashes.peer_up(node)
+
+    def _on_down(self, now_ms: int, node: NodeId) -> None:
+        self._peers.down(now_ms, node)
+        self.out.congestion.closed(node, PEER)
 
     def _on_proven(self, now_ms: int, round_number: int) -> None:
         self.writer.prove(round_number)

@@ -45,6 +45,8 @@ class Serving:
         figures: Callable[[], dict[str, Any]], is_ready: Callable[[], bool],
     ) -> None:
         groups, up, levels, send = here.all, forwarding.up, forwarding.levels, routing.send
+        self._node: Final = node
+        self._congestion: Final = out.congestion
         self._forwarding: Final = forwarding
         self._clients: Final = Clients(process.client)
         out.over_quota = lambda connection, text: note_quota(audit, self._clients.caller(connection), text)
@@ -110,6 +112,7 @@ class Serving:
         self.access.closed(connection)
         self._audited.closed(connection)
         self._forwarding.closed(connection)
+        self._congestion.closed(self._node, connection)
         self.watches.closed(connection)
 
     def _ask(self, operation: str, arguments: list[Any], answered: Callable[[int, bytes], object]) -> None:

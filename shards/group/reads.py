@@ -131,6 +131,9 @@ class Reads:
                 out.answer(origin, AHEAD)
             elif slot == GROUP_SLOT and applier.frozen:
                 self._listings.append(asked)
+            elif out.congestion.congested and out.congestion.blocks(origin):
+                left -= READ_COST_BYTES
+                out.congestion.defer(origin, self._group, encode_query(query))
             else:
                 answer = applier.query(query, log_time_ms)
                 left -= READ_COST_BYTES + len(answer)
@@ -157,6 +160,9 @@ class Reads:
                 self.linearizable.add((origin, query, arrived_us))
             elif decision is ReadDecision.BEHIND or not self._can_answer(query):
                 out.answer(origin, self._leadership.refusal())
+            elif out.congestion.congested and out.congestion.blocks(origin):
+                left -= READ_COST_BYTES
+                out.congestion.defer(origin, self._group, encode_query(query))
             else:
                 answer = applier.query(query, log_time_ms)
                 left -= READ_COST_BYTES + len(answer)

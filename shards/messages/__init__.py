@@ -1,6 +1,7 @@
 """What leaves a node, and the bytes of it.
 
 - ``outbox.py``: collects what a round sends to peers and clients
+- ``congestion.py``: reads that wait until their answers can leave
 - ``forwarding.py``: requests on their way to other nodes, and which peers are there
 - ``wire.py``: the bytes of frames between nodes
 - ``log_record.py``, ``checksum.py``: the bytes of a log entry, the same on the wire and on disk

@@ -11,6 +11,7 @@ from quorate.primitives.wire.limits import KEEPALIVE_LEASES_MAX
 from quorate.primitives.wire.records import count_answers, decode_answer
 from quorate.raftgroup.types import Message, MessageKind
 from quorate.router.wire.frames import AnswerWriter, FrameKind, encode_control
+from quorate.shards.messages.congestion import Congestion
 from quorate.shards.messages.wire import (
     BEATS,
     SectionKind,
@@ -65,12 +66,13 @@ class Outbox:
 
     __slots__ = (
         "_answer_count", "_answers", "_answers_early", "_beats", "_early_min", "_keepalives", "_last_group",
-        "_last_raft", "_last_section", "_node", "counts", "effects", "event_bytes", "internal",
-        "over_quota", "send",
+        "_last_raft", "_last_section", "_node", "congestion", "counts", "effects", "event_bytes",
+        "internal", "over_quota", "send",
     )
 
     def __init__(self, node: NodeId, answers_early: int, counts: Counts | None = None) -> None:
         self.counts: Final = Counts() if counts is None else counts
+        self.congestion: Final = Congestion(node)
         self._node = node
         self._answers_early = self._early_min = answers_early
         self.send: Callable[[Effects], object] | None = None

@@ -49,11 +49,14 @@ from quorate.shards.gate.connection_limits import UNREAD_BYTES_MAX, UNREAD_S
 from quorate.shards.gate.door import Door, Entrance, Visit
 from quorate.shards.gate.gate import ITSELF, Denied
 from quorate.shards.gate.on_behalf import introduced
+from quorate.shards.messages.congestion import CONGESTED_BYTES
 from quorate.shards.process.faults import Contained
 from quorate.shards.process.logs import log
 
 CLIENT_QUEUE_BYTES_MAX: Final = 32 << 20
 """If a client leaves more answers than this unread, its connection is closed."""
+_SMALL_BYTES: Final = 4096
+"""Answers of this size pile up only as fast as requests come, and the node stops reading those."""
 _WHAT: Final = "a client's connection"
 _GOODBYE: Final = encode_control(FrameKind.GOODBYE, ["the node is stopping"])
 _CODES: Final = {Cause.NO_NEWS: "unavailable", Cause.CROWDED: "overloaded", Cause.LATE: "protocol"}
@@ -73,6 +76,9 @@ class Inbox(Protocol):
     def client_frame(self, connection: int, kind: int, payload: bytes) -> None:
         """A frame of a client arrived."""
 
+    def client_congested(self, connection: int, is_congested: bool) -> None:
+        """Too many answers wait for a client's connection, or no longer."""
+
     def client_closed(self, connection: int) -> None:
         """A client's connection is closed."""
 
@@ -80,7 +86,9 @@ class Inbox(Protocol):
 class _Client:
     """A connection from its beginning to its end."""
 
-    __slots__ = ("check", "connection", "link", "name", "protocol", "session", "visit")
+    __slots__ = (
+        "check", "connection", "is_congested", "is_paused", "link", "name", "protocol", "session", "visit",
+    )
 
     def __init__(self, connection: int, link: ByteLink, visit: Visit, session: TlsSession | None) -> None:
         self.connection: Final = connection
@@ -91,6 +99,10 @@ class _Client:
         """Its end of the TLS connection; None without TLS."""
         self.name = ""
         """What the client calls itself."""
+        self.is_congested = False
+        """Whether a task waits until it has read its answers. The engine holds its reads back meanwhile."""
+        self.is_paused = False
+        """Whether its requests stay in the socket until then."""
         self.check: trio.CancelScope | None = None
         """Ends the wait for the gate, so that a closed connection leaves no task behind."""
 
@@ -156,6 +168,8 @@ class ClientServer:
                 sent = client.protocol.sending_all(frames)
                 if sent:
                     client.link.send(sent)
+                    if len(sent) > _SMALL_BYTES and client.link.queued_bytes > CONGESTED_BYTES:
+                        self._await_reader(client)
             except Exception as error:
                 self._fail(client, error)
 
@@ -310,7 +324,8 @@ class ClientServer:
             return False
         self._wake()
         if link.queued_bytes > UNREAD_BYTES_MAX:
-            self._start(partial(self._close, client), self._drain, client)
+            client.is_paused = True
+            self._await_reader(client)
             return False
         return True
 
@@ -358,6 +373,12 @@ class ClientServer:
             if client.connection in self._open and self._take(client, b"", greet):
                 self._receive(client)
 
+    def _await_reader(self, client: _Client) -> None:
+        if not client.is_congested:
+            client.is_congested = True
+            self._engine.client_congested(client.connection, True)
+            self._start(partial(self._close, client), self._drain, client)
+
     async def _drain(self, client: _Client) -> None:
         """Waits until a client has read its answers, and goes on with the connection. Closes it if the client
         reads none."""
@@ -369,7 +390,10 @@ class ClientServer:
                 text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
                 log.warning("client connection closed", reason=text)
                 self._close(client)
-        if client.connection in self._open:
+        was_paused, client.is_paused, client.is_congested = client.is_paused, False, False
+        self._engine.client_congested(client.connection, False)
+        self._wake()
+        if was_paused and client.connection in self._open:
             self._receive(client)
 
     def _refuse_protocol(self, client: _Client, error: ProtocolError) -> None:

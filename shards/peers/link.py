@@ -9,6 +9,7 @@ import trio
 
 from quorate.router.links.link import SocketLink
 from quorate.router.wire.frames import Splitter
+from quorate.shards.messages.congestion import CONGESTED_BYTES
 from quorate.shards.messages.wire import PeerFrameKind, frame
 from quorate.shards.peers.handshake import HELLO_BYTES_MAX
 from quorate.shards.peers.queue import PeerQueue
@@ -19,9 +20,15 @@ _PING: Final = frame(PeerFrameKind.PING, b"")
 class PeerLink:
     """A connection that is up."""
 
-    __slots__ = ("backlog", "ended", "link", "name", "queue", "received_bytes", "sends", "silent_beats")
+    __slots__ = (
+        "_congested", "_is_congested", "backlog", "ended", "link", "name", "queue", "received_bytes", "sends",
+        "silent_beats",
+    )
 
-    def __init__(self, name: str, link: SocketLink) -> None:
+    def __init__(self, name: str, link: SocketLink, congested: Callable[[str, bool], object]) -> None:
+        """``congested`` is called with the name when too many answers wait, and when few are left."""
+        self._congested: Final = congested
+        self._is_congested = False
         self.name: Final = name
         self.link: Final = link
         self.queue: Final = PeerQueue(link)
@@ -40,6 +47,14 @@ class PeerLink:
             self.backlog.set()
             if self.queue.is_overflowing:
                 self.end("it does not read its input")
+        if self._is_congested or self.queue.answer_bytes:
+            self._tell_congestion()
+
+    def _tell_congestion(self) -> None:
+        limit = CONGESTED_BYTES // 4 if self._is_congested else CONGESTED_BYTES
+        if (self.queue.answer_bytes > limit) is not self._is_congested and not self.link.is_lost:
+            self._is_congested = not self._is_congested
+            self._congested(self.name, self._is_congested)
 
     def end(self, reason: str) -> None:
         """Closes the connection, which ends its task."""
@@ -54,6 +69,7 @@ class PeerLink:
             while not self.queue.is_empty and not self.link.is_lost:
                 await self.link.drained()
                 self.queue.pump()
+                self._tell_congestion()
             self.backlog = trio.Event()
 
     def beat(self, silent_beats_max: int) -> None:

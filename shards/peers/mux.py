@@ -128,6 +128,9 @@ class Owner(Protocol):
     def peer_sections(self, name: str, payload: bytes) -> None:
         """A frame of sections arrived."""
 
+    def peer_congested(self, name: str, is_congested: bool) -> None:
+        """Too many answers wait for a connection, or no longer."""
+
     def peer_down(self, name: str) -> None:
         """A connection that was up is gone."""
 
@@ -489,7 +492,7 @@ class Mux:
     ) -> None:
         """Serves a connection while it is up."""
         name = hello.name
-        peer = PeerLink(name, link)
+        peer = PeerLink(name, link, self._owner.peer_congested)
         older = self._up.get(name)
         if older is not None:
             older.end("a newer connection has replaced this one")

@@ -49,6 +49,9 @@ class EnginePort(Protocol):
     def peer_up(self, node: NodeId, boot_id: bytes, levels: Levels) -> None:
         """A peer is connected."""
 
+    def peer_congested(self, node: NodeId, is_congested: bool) -> None:
+        """Too many answers wait for a peer's connection, or no longer."""
+
     def peer_down(self, node: NodeId) -> None:
         """A peer's connection is gone."""
 
@@ -201,6 +204,13 @@ class Peers:
         peer = self._up[name]
         if peer.is_reported:
             self._engine.peer_sections(peer.node, payload)
+            self._wake()
+
+    def peer_congested(self, name: str, is_congested: bool) -> None:
+        """Too many answers wait for a connection, or no longer."""
+        peer = self._up.get(name)
+        if peer is not None and peer.is_reported:
+            self._engine.peer_congested(peer.node, is_congested)
             self._wake()
 
     def peer_down(self, name: str) -> None:

@@ -50,7 +50,9 @@ class QueueStatistics:
 class PeerQueue:
     """The send queue."""
 
-    __slots__ = ("_bytes", "_drop_bytes", "_dropped", "_queued_bytes_max", "_sink", "_waiting")
+    __slots__ = (
+        "_bytes", "_drop_bytes", "_dropped", "_queued_bytes_max", "_sink", "_waiting", "answer_bytes",
+    )
 
     def __init__(
         self, sink: Sink, *, drop_bytes: int = DROP_BYTES, queued_bytes_max: int = QUEUED_BYTES_MAX
@@ -61,6 +63,8 @@ class PeerQueue:
         self._waiting: tuple[deque[bytes], ...] = (deque(), deque(), deque())
         self._bytes = 0
         self._dropped = 0
+        self.answer_bytes = 0
+        """How much of the queue is answers to the peer's clients."""
 
     @property
     def is_empty(self) -> bool:
@@ -93,6 +97,8 @@ class PeerQueue:
                 continue
             self._waiting[priority].append(data)
             self._bytes += len(data)
+            if data[0] == SectionKind.ANSWER:
+                self.answer_bytes += len(data)
         self.pump()
 
     def pump(self) -> None:
@@ -105,6 +111,8 @@ class PeerQueue:
                     data = waiting.popleft()
                     parts.append(data)
                     size += len(data)
+                    if data[0] == SectionKind.ANSWER:
+                        self.answer_bytes -= len(data)
             self._bytes -= size
             if not self._send(size, parts):
                 return

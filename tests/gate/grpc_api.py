@@ -143,7 +143,7 @@ class GrpcCaller(Caller):
 class Grpc(Way):
     caller, option = GrpcCaller, "grpc"
     has_session = False
-    unread_events_mib = 128 + 16 * 5
+    unread_events_mib = 128 + 16 * 8
     """Those of the connection, and the buffers of 16 watches that stay open."""
     unread_answers_mib = 2 * (128 + 128)
     """256 of the connection and 256 of its batch. Each is kept as a result and as a message."""

@@ -75,14 +75,6 @@ _NOT_APPLICABLE = [
 ]
 NOT_APPLICABLE = {(name, column): why for column, names, why in _NOT_APPLICABLE for name in names}
 """The cells that do not apply, by rule and column, and why."""
-UNFIXED = {
-    ("reads-nothing", column) for column in (
-        "grpc", "grpc-session", "grpc-no-replica", "grpc-session-no-replica", "proxy", "standby-grpc",
-        "etcd-no-replica", "standby-etcd",
-    )
-}
-"""The cells that fail, and do not run. At the gRPC API, memory grows with each unread watch. At the etcd API,
-unread answers can make another user's read time out."""
 QUICK = {
     "no-token": "etcd-websocket",
     "wrong-secret": "proxy",
@@ -126,7 +118,7 @@ def rule(*names):
         pytest.param(
             cell, id=cell.column if len(names) == 1 else "-".join(cell),
             marks=() if QUICK[cell.rule] == cell.column else pytest.mark.long("gate"),
-        ) for cell in cells if cell not in NOT_APPLICABLE.keys() | UNFIXED
+        ) for cell in cells if cell not in NOT_APPLICABLE
     ])
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.shards.process.config import NodeConfig
 from tests.gate.sites import Pair, Standby, listening_ports
-from tests.gate.table import COLUMNS, NO_COLUMN, NOT_APPLICABLE, QUICK, UNFIXED, Cell
+from tests.gate.table import COLUMNS, NO_COLUMN, NOT_APPLICABLE, QUICK, Cell
 
 LISTENERS = {column.way.option for column in COLUMNS.values()}
 
@@ -26,7 +26,7 @@ def cells():
 
 def test_each_cell_runs_or_says_why_it_does_not_apply():
     table = {Cell(rule, column) for rule in QUICK for column in COLUMNS}
-    assert cells().keys() == table - NOT_APPLICABLE.keys() - UNFIXED
+    assert cells().keys() == table - NOT_APPLICABLE.keys()
     assert NOT_APPLICABLE.keys() <= table
 
 

@@ -15,6 +15,7 @@ from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.codec import encode_value as cbor
 from quorate.router.grpc.status import Status
 from quorate.shards.api.messages import encode
+from quorate.shards.api.watches import STALL_S, STALLED_MAX
 from tests.helpers.chance import SEED
 from tests.helpers.devprocess import ROOT
 from tests.helpers.waiting import GUARD_S, wait_until
@@ -203,6 +204,19 @@ def test_a_slow_reader_misses_no_event_and_stops_no_other_watch(address, api, py
         listed = next(events(api.begin("Map.Watch", "m", key=cbor(-1), initial=True)))
         assert listed.result.kind == "listed"
         assert [decode_value(one.result.key) for one in islice(events(watch), 70)] == list(range(70))
+
+
+def test_more_stalled_watches_than_stay_open_get_each_event_once_and_in_order(api, python):
+    keys = [str(number) for number in range(20)]
+    python.map("m", partitions=1).put("first", 0)
+    watches = [api.begin("Map.Watch", "m") for _ in range(STALLED_MAX + 8)]
+    for watch in watches:
+        next(watch)
+    for key in keys:  # The test reads nothing meanwhile, and two of these fill the connection's window.
+        python.map("m", partitions=1).put(key, bytes(40_000))
+        time.sleep(STALL_S / 4)  # So the stall lasts; a shorter one would pass without testing anything.
+    for watch in watches:
+        assert [decode_value(one.result.key) for one in islice(events(watch), len(keys))] == keys
 
 
 def test_a_new_watch_repeats_no_write_that_its_session_has_completed(quorate_url):

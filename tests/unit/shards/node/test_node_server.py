@@ -64,6 +64,7 @@ class FakeEngine(Witness):
         self.shard_map: ShardMap | None = A_MAP
         self.frames: list[tuple[int, int, bytes]] = []
         self.closed: list[int] = []
+        self.congestion: list[tuple[int, bool]] = []
         self.callers: dict[int, Caller] = {}
         self.code = Code.OK
         """The answer to requests of the node itself."""
@@ -76,6 +77,9 @@ class FakeEngine(Witness):
 
     def client_frame(self, connection: int, kind: int, payload: bytes) -> None:
         self.frames.append((connection, kind, payload))
+
+    def client_congested(self, connection: int, is_congested: bool) -> None:
+        self.congestion.append((connection, is_congested))
 
     def client_closed(self, connection: int) -> None:
         self.closed.append(connection)
@@ -514,6 +518,7 @@ async def test_a_client_that_does_not_read_its_answers_is_not_read_either(servin
         for _ in range(20):
             assert await client.next() is not None
         await rig.engine.until(lambda: len(rig.engine.frames) == 2)
+        assert rig.engine.congestion == [(0, True), (0, False)]
 
 
 async def test_a_client_that_reads_nothing_is_disconnected_and_a_slow_one_is_not(

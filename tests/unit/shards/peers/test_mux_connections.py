@@ -86,6 +86,9 @@ class Owner(Witness):
     def peer_statement(self, name: str, theirs: Statement) -> None:
         self.event("statement", name)
 
+    def peer_congested(self, name: str, is_congested: bool) -> None:
+        pass
+
     def peer_sections(self, name: str, payload: bytes) -> None:
         self.payloads += [(name, part) for _, part in sections(payload)]
         self.wake()
