@@ -134,9 +134,8 @@ async def _accept(
     secured = await secure(
         stream, transfer, credentials, accepts_tokens=accepts_tokens, is_for_etcd=is_for_etcd
     )
-    objection = secured.session.objection
-    if not objection and check is not None:
-        objection = check(secured.session.certificate) or ""
+    objection = None if check is None else check(secured.session.certificate)
+    objection = secured.session.objection or objection
     if objection:
         await _send(secured, stream.socket.fileno(), refused(objection))
         raise TlsFailed(objection)

@@ -64,10 +64,13 @@ class Logins:
         return caller if caller is not None and self.may_read(caller) else None
 
     def _known(self, peer: Peer) -> Caller | None:
-        if not needs_user(self._gate.access(), peer.caller):
-            return peer.caller  # Clients keep sending the token of a login after access control is off.
-        found = self._gate.look(peer.caller, peer.token)
-        return found if isinstance(found, Caller) else None
+        # Clients keep sending the token of a login after access control is off, so then none is refused. A
+        # valid one still counts, so that its calls go on when access control is switched on.
+        is_optional = not needs_user(self._gate.access(), peer.caller)
+        if is_optional and not peer.token:
+            return peer.caller
+        found = self._gate.look(peer.caller, peer.token, needs_news=not is_optional)
+        return found if isinstance(found, Caller) else peer.caller if is_optional else None
 
     def may_read(self, caller: Caller) -> bool:
         """Whether an identified caller may read the key space now."""
@@ -119,10 +122,10 @@ class Logins:
             raise translated(denied.denial) from None
 
     def explained(self, caller: Caller, failure: Failure) -> Failure:
-        """The failure of a call, with the true reason if its token has ended meanwhile. The engine only says
-        that the call is not permitted, and clients log in again only if they learn why."""
+        """The failure of a call, with the true reason if the caller is no longer served. The engine only
+        says that the call is not permitted, and clients log in again only if they learn why."""
         denial = self._gate.denial(caller) if failure.code == Status.PERMISSION_DENIED else None
-        return translated(denial) if denial is not None and denial.cause == Cause.TOKEN else failure
+        return translated(denial) if denial is not None else failure
 
     def _failure(self, denied: Denied) -> Failure:
         self.unauthenticated_calls += denied.denial.cause in (Cause.ANONYMOUS, Cause.TOKEN)

@@ -17,7 +17,7 @@ from quorate.router.interrupts import uninterrupted
 from quorate.router.links.dialing import plain_reason
 from quorate.router.links.link import SocketLink
 from quorate.router.links.network import Poller, Transfer
-from quorate.router.links.tlslink import TlsTransfer, accept_secured
+from quorate.router.links.tlslink import accept_secured
 from quorate.router.tls.certificates import REVOKED
 from quorate.router.tls.x509 import Certificate
 from quorate.shards.access.audit import Caller
@@ -129,15 +129,14 @@ class Door:
                 raise self._too_many(visit.shown, address, self._addresses)
         visit.address = address
 
-    def certify(self, visit: Visit, certificate: Certificate | None) -> None:
-        """The connection uses TLS, and its client has shown this certificate. Raises :class:`Denied`."""
+    def certify(self, visit: Visit, certificate: Certificate | None) -> str | None:
+        """The connection uses TLS, and its client has shown this certificate. Returns why it is refused."""
         visit.certificate = certificate
         if certificate is None:
             visit.shown = visit.shown._replace(needs_token=True)
-            return
-        visit.shown = visit.shown._replace(user=certificate.name, is_trusted=certificate.is_for_servers)
-        if self._is_revoked(visit):
-            raise self.refuse(visit, _REVOKED)
+        else:
+            visit.shown = visit.shown._replace(user=certificate.name, is_trusted=certificate.is_for_servers)
+        return REVOKED if self._is_revoked(visit) else None
 
     def admit(self, visit: Visit, caller: Caller, lapse: Callable[[Denial], object]) -> None:
         """The gate has identified the connection's caller. When that caller is no longer served, the
@@ -326,13 +325,9 @@ class Door:
                 transfer = await accept_secured(
                     stream, transfer, credentials, self.greeting_s, accepts_tokens=True,
                     refused=lambda text: entrance.refusal(Denial(Cause.CERTIFICATE, text)),
-                    is_for_etcd=entrance.may_use_tls_1_2,
+                    check=partial(self.certify, visit), is_for_etcd=entrance.may_use_tls_1_2,
                 )
-            if isinstance(transfer, TlsTransfer):
-                self.certify(visit, transfer.session.certificate)
         except OSError as error:
             self.refuse(visit, Denial(Cause.CERTIFICATE, plain_reason(error)))
-            return None
-        except Denied:
             return None
         return transfer

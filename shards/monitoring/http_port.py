@@ -27,6 +27,7 @@ from quorate.router.addresses import numeric_address
 from quorate.router.links.network import host_of
 from quorate.router.tls.x509 import Certificate
 from quorate.shards.access.audit import Caller
+from quorate.shards.access.standing import Cause, Denial
 from quorate.shards.gate.connection_limits import ClientLimits
 from quorate.shards.gate.door import Door, Visit
 from quorate.shards.gate.gate import Denied, Gate
@@ -140,13 +141,12 @@ class HttpPort:
         """Handles a request, once the door knows the client's certificate."""
         if self._credentials is not None:
             try:
-                self._door.certify(visit, Certificate(secured.getpeercert(binary_form=True)))
+                objection = self._door.certify(visit, Certificate(secured.getpeercert(binary_form=True)))
             except ValueError as error:
-                text = f"your certificate cannot be read ({error}); create one with `quorate cert`\n"
-                await _plain(text, 403)(scope, receive, send)
-                return
-            except Denied as denied:
-                await _plain(f"{denied}\n", 403)(scope, receive, send)
+                objection = f"your certificate cannot be read ({error}); create one with `quorate cert`"
+            if objection:
+                self._door.refuse(visit, Denial(Cause.CERTIFICATE, objection))
+                await _plain(f"{objection}\n", 403)(scope, receive, send)
                 return
         scope[VISIT] = visit
         try:

@@ -6,12 +6,13 @@ import pytest
 import trio
 import trio.testing
 
+from quorate.ops.nodes.new_tokens import new_token
 from quorate.router.grpc.status import Status
 from quorate.shards.access.audit import Caller
 from quorate.shards.etcd.logins import Logins
 from quorate.shards.etcd.wire.refusals import BAD_TOKEN, PERMISSION_DENIED
 from quorate.shards.gate.gate import CHECK_S, Gate
-from quorate.shards.serving.calls import Failure
+from quorate.shards.serving.calls import Failure, Peer
 from quorate.shards.system.access import ANY_TYPE, Access, Grant, Right, Token
 
 TOKEN = Token("t", "alice", "", 0)
@@ -90,6 +91,16 @@ async def test_a_stream_from_before_access_control_ends_so_that_its_client_retri
             await trio.sleep_forever()
         nursery.cancel_scope.cancel()
     assert ended.value.code == Status.UNAVAILABLE
+
+
+def test_without_access_control_a_valid_token_counts_and_no_token_is_refused() -> None:
+    text, token = new_token("alice")
+    cluster = Cluster()
+    cluster.access = cluster.access._replace(is_on=False, tokens={token.id: token})
+    shown = Caller("10.0.0.1")
+    assert cluster.logins().reader(Peer(shown, 0, text)) == ALICE._replace(token=token.id)
+    for wrong in (text + "a", new_token("alice")[0], "anything"):
+        assert cluster.logins().reader(Peer(shown, 0, wrong)) == shown
 
 
 def test_a_stream_does_not_begin_without_the_right() -> None:
