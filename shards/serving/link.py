@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 SLICE_BYTES: Final = 1 << 20
 """After sending so much to one client, the node does other work."""
+DIRECT_READS_MAX: Final = 512
+"""With more calls under way, reads wait in the lanes. Otherwise other users' reads would queue behind all."""
 SCREENED_BYTES: Final = 1024
 """The node screens an unauthenticated client after each so many bytes. A call costs it only a dozen."""
 CALL_BYTES: Final = 10 * 1024
@@ -321,10 +323,11 @@ class Link:
 
     def _begin(self, call: Call, message: bytes | None, is_end: bool) -> None:
         direct = self._direct.get(call.path)
-        if direct is None or message is None:
+        is_read = call.path == self.dialect.direct_read
+        if direct is None or message is None or (is_read and self.connection.calls > DIRECT_READS_MAX):
             self._tasks.begin(self, call, message, is_end)
             return
-        if call.path == self.dialect.direct_read:
+        if is_read:
             call.read = message
         try:
             check = self.dialect.check
