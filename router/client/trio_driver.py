@@ -152,7 +152,8 @@ class TrioDriver(ClientDriver):
     # --- The pump -------------------------------------------------------------------------------------
 
     def wake(self) -> None:
-        if self.soon is None or not self.soon(self._poll_at_once):
+        # A poll before the pump has started could not dial, and the core would wait for that dial for ever.
+        if self.soon is None or self._nursery is None or not self.soon(self._poll_at_once):
             self._wake_pump()
 
     def _poll_at_once(self) -> None:
