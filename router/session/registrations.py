@@ -284,6 +284,8 @@ class Registration(SlotCommands):
             self._on_session_lost(pipeline, call, answer)
         elif not answer.revision:
             # The command was refused before it reached the log, so a no-op has to use its number.
+            if not call.done:  # A caller has its answer. That is progress, so the others need no pause.
+                pipeline.out_of_order = 0
             filler = pipeline.fill_gap(call)
             if call.deferred and call.sends > 1:
                 self._withdraw_former(filler)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.primitives.errors import PermissionDenied
+from quorate.primitives.errors import Code, PermissionDenied
 from quorate.primitives.types.counter.machine import Op as CounterOp
 from quorate.primitives.types.lock.machine import Op as LockOp
 from quorate.primitives.types.map.machine import Op as MapOp
@@ -83,6 +83,16 @@ def test_without_a_valid_token_calls_wait_for_the_stated_time_and_the_error_name
     driver.core.denied = None
     secured.file = "new"
     driver.wait(driver.command(counter("a"), CounterOp.ADD, [1]))
+
+
+def test_many_refused_commands_get_their_errors_without_growing_pauses() -> None:
+    cluster = ModelCluster()
+    driver = Driver(cluster, addresses=ALL)
+    driver.wait(driver.command(counter("a"), CounterOp.ADD, [1]))
+    cluster.fault = lambda: "denied"
+    calls = [driver.command(counter("a"), CounterOp.ADD, [1]) for _ in range(100)]
+    driver.run(lambda: all(call.done for call in calls), 5 * driver.core.settings.backoff_max_ms)
+    assert {call.answer.code for call in calls} == {Code.DENIED}
 
 
 def test_a_client_that_was_never_served_or_has_no_file_learns_at_once_that_it_is_refused() -> None:
