@@ -130,9 +130,9 @@ class SocketLink:
         that no task has to wait for the socket; :meth:`watch` needs one. ``start`` starts a task: with it,
         the link itself starts :meth:`run`, once the socket takes no more."""
         self._stream: Final = stream
-        self._writev: Final = transfer.writev
-        self._read: Final = transfer.read
-        self._wait_readable: Final = transfer.wait_readable
+        self._writev = transfer.writev
+        self._read = transfer.read
+        self._wait_readable = transfer.wait_readable
         self._wait_writable: Final = transfer.wait_writable
         self._poller: Final = poller
         self.queue_bytes_max: Final = queue_bytes_max
@@ -392,6 +392,8 @@ class SocketLink:
         self._lost = reason
         self._queue.clear()
         self._queued = 0
+        # A closed link may stay in a reference cycle for long, and TLS has large buffers.
+        self._writev, self._read, self._wait_readable = SYSTEM.writev, SYSTEM.read, SYSTEM.wait_readable
         with suppress(OSError):  # The other end may have closed first.
             self._stream.socket.shutdown(trio.socket.SHUT_RDWR)
         self._wake()

@@ -95,8 +95,8 @@ class _Client:
         self.link: Final[ByteLink] = link
         self.protocol: Final = Connection(Role.NODE)
         self.visit: Final = visit
-        self.session: Final = session
-        """Its end of the TLS connection; None without TLS."""
+        self.session = session
+        """Its end of the TLS connection; None without TLS, and once it is closed."""
         self.name = ""
         """What the client calls itself."""
         self.is_congested = False
@@ -298,6 +298,7 @@ class ClientServer:
         self._engine.client_closed(connection)
         self._wake()
         link.close()
+        client.session = None
         self.door.leave(client.visit)
 
     def _take(self, client: _Client, data: bytes, greet: Callable[[], None] | None = None) -> bool:
@@ -390,6 +391,7 @@ class ClientServer:
                 text = f"the client has read none of {unread} bytes for {self._unread_s:g} s"
                 log.warning("client connection closed", reason=text)
                 self._close(client)
+                return
         was_paused, client.is_paused, client.is_congested = client.is_paused, False, False
         self._engine.client_congested(client.connection, False)
         self._wake()
