@@ -484,6 +484,8 @@ def _etcd(given: str | Sequence[str] | None, flag: str = "etcd") -> tuple[tuple[
     found: dict[Address, str] = {}
     for text in [given] if isinstance(given, str) else given or ():
         where, slash, namespace = text.partition("/")
+        if "://" in text or "," in where:  # The forms of etcd's own flags.
+            raise Failure(f"--{flag} {text}: give one HOST:PORT, without a scheme")
         address = parse_address(where, flag)
         if address in found:
             raise Failure(f"--{flag} {address} is given twice")

@@ -121,8 +121,7 @@ class Session:
     @contextmanager
     def used(self) -> Iterator[None]:
         """The block of a call. If the session ends, it is cancelled and raises SessionLost."""
-        if self.is_over:
-            raise ClientClosed
+        self._check_open()
         with trio.CancelScope() as scope:
             self._uses.add(scope)
             if self._tell is None:
@@ -134,9 +133,16 @@ class Session:
                 if self._tell is None and not self._uses:
                     self._life.deadline = trio.current_time() + self.timeout_s
         if scope.cancelled_caught:
-            if self._denial is not None:
-                raise (CallerLapsed if self._tell is None else SessionLapsed)(self._denial.text)
-            raise SessionLost("the session ended while the call was under way")
+            raise self._lapsed() or SessionLost("the session ended while the call was under way")
+
+    def _check_open(self) -> None:
+        if self.is_over:
+            raise self._lapsed() or ClientClosed
+
+    def _lapsed(self) -> Exception | None:
+        if self._denial is None:
+            return None
+        return (CallerLapsed if self._tell is None else SessionLapsed)(self._denial.text)
 
     async def watcher(self) -> Client:
         """A second client, for watches. In the first, a slow reader would delay the answers of all calls."""
@@ -147,8 +153,7 @@ class Session:
                 await trio.sleep_forever()
 
         async with self._opening:
-            if self.is_over:
-                raise ClientClosed
+            self._check_open()
             client: Any = self._watcher or await self._nursery.start(keep)
             self._watcher = client
         assert isinstance(client, Client)
@@ -158,8 +163,7 @@ class Session:
 
     def ping(self, their_us: int, numbers: Sequence[int]) -> None:
         """Prolongs the session and the grants that the program names, and releases forgotten ones."""
-        if self.is_over:
-            raise ClientClosed
+        self._check_open()
         if not 0 <= their_us < 1 << 62 or len(numbers) > 2 * HOLDS_MAX:
             raise ValueError(f"a ping has a clock from 0, in microseconds, and up to {HOLDS_MAX} grants")
         now_s = self._heard_s = trio.current_time()

@@ -529,7 +529,7 @@ class Gateway:
     async def _tell_auth(self, peer: Peer, data: bytes) -> bytes:
         """``AuthStatus``: answers everybody, and so does not tell the revision."""
         await self._until_ready(is_stream=False)
-        answer = {"header": self._header(0), "enabled": self._logins.are_needed, "authRevision": 1}
+        answer = {"header": self._header(0), "enabled": self._logins.are_needed(peer), "authRevision": 1}
         return encode("AuthStatusResponse", answer)
 
     def _header(self, revision: int) -> bytes:

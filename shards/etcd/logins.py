@@ -53,10 +53,9 @@ class Logins:
         self.unauthenticated_calls = 0
         """Calls that were refused because the gate could not identify their callers."""
 
-    @property
-    def are_needed(self) -> bool:
-        """Whether access control is on."""
-        return self._gate.access().is_on
+    def are_needed(self, peer: Peer) -> bool:
+        """Whether a caller has to log in: access control is on, or its token replaces a certificate."""
+        return needs_user(self._gate.access(), peer.caller)
 
     def reader(self, peer: Peer) -> Caller | None:
         """The caller, if the gate can tell at once that it may read."""
@@ -66,7 +65,7 @@ class Logins:
     def _known(self, peer: Peer) -> Caller | None:
         # Clients keep sending the token of a login after access control is off, so then none is refused. A
         # valid one still counts, so that its calls go on when access control is switched on.
-        is_optional = not needs_user(self._gate.access(), peer.caller)
+        is_optional = not self.are_needed(peer)
         if is_optional and not peer.token:
             return peer.caller
         found = self._gate.look(peer.caller, peer.token, needs_news=not is_optional)
@@ -97,7 +96,7 @@ class Logins:
 
     async def log_in(self, peer: Peer, name: str, password: str) -> Caller:
         """The user whose token the password is."""
-        if not self.are_needed:
+        if not self.are_needed(peer):
             raise refusal(AUTH_NOT_ENABLED)
         found = await self._gate.decide(peer.caller, password, needs_news=False)
         if isinstance(found, Caller) and found.token and found.user == name:

@@ -20,17 +20,29 @@ from quorate.router.addresses import split_address
 from quorate.router.client.driver import CONNECT_SECONDS
 from quorate.router.links.link import LinkLost, SocketLink
 from quorate.router.links.network import SYSTEM, NetworkStream, Transfer, open_stream
-from quorate.router.links.tlslink import dial_secured
+from quorate.router.links.tlslink import TlsTransfer, dial_secured
 from quorate.router.tls.certificates import Credentials
-from quorate.router.wire.connection import Hello, Welcome, decode_hello, decode_welcome, encode_hello
+from quorate.router.wire.connection import (
+    Hello,
+    Welcome,
+    decode_hello,
+    decode_refused,
+    decode_welcome,
+    encode_hello,
+)
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, Splitter
 from quorate.shards.access.audit import SHOWN_CHARS_MAX, Caller
+from quorate.shards.access.control import DENIED
 from quorate.shards.process.faults import faults
 
 ON_BEHALF: Final = "quorate_for_"
 TOO_OLD: Final = (
     "a node that may run an older release is not asked for callers of --grpc, since it would not apply their "
     "rights; upgrade all nodes"
+)
+NOT_SERVED: Final = (
+    "another node refuses a caller of --grpc, so its watches there wait; unless the caller's token has just "
+    "ended, upgrade that node, or give it its certificate"
 )
 
 
@@ -63,8 +75,9 @@ async def dial_for(
         raise ConnectionRefusedError(str(error)) from error
     dial = partial(open_stream, host, port, CONNECT_SECONDS)
     stream, transfer = await dial_secured(dial, SYSTEM, credentials, host)
-    if credentials is None or caller.is_trusted:
-        return _LinkFor(stream, transfer, caller.address, token, None)
+    # A node with --allow-plaintext falls back to it, and then shows no certificate that could be narrowed.
+    if not isinstance(transfer, TlsTransfer) or caller.is_trusted:
+        return _LinkFor(stream, transfer, caller.address, token, lambda welcome: True)
     return _LinkFor(stream, transfer, caller.address, on_behalf_of(caller), narrows)
 
 
@@ -76,13 +89,13 @@ class _LinkFor(SocketLink):
 
     def __init__(
         self, stream: NetworkStream, transfer: Transfer, address: str, token: str,
-        narrows: Callable[[Welcome], bool] | None,
+        narrows: Callable[[Welcome], bool],
     ) -> None:
         super().__init__(stream, transfer)
         self._address: Final = address
         self._token: Final = token
-        self._narrows = narrows
-        """None once the answer needs no check."""
+        self._narrows: Callable[[Welcome], bool] | None = narrows
+        """None once the answer is checked."""
         self._is_introduced = False
 
     def send(self, data: bytes) -> bool:
@@ -103,6 +116,8 @@ class _LinkFor(SocketLink):
                 splitter.push(piece := await super().receive())
                 data += piece
             is_safe = frame[0] == FrameKind.REFUSED or self._narrows(decode_welcome(frame[1]))
+            if frame[0] == FrameKind.REFUSED and decode_refused(frame[1])[0] == DENIED:
+                faults.log(NOT_SERVED, is_misuse=True)
         except ProtocolError as error:
             raise LinkLost(str(error)) from error
         if not is_safe:

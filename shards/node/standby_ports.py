@@ -1,6 +1,6 @@
 """A standby's ports for clients. It passes their connections on to the active process, byte for byte.
 
-Only the active process can read who calls, so its gate applies all limits. A label before the first byte
+Only the active process can read who calls, so its gate applies the limits. A label before the first byte
 tells it the caller's address.
 
 A connection is accepted only once the active process has answered. Until then it waits in the listener's
@@ -25,6 +25,7 @@ from quorate.router.links.dialing import limit_silence, plain_reason
 from quorate.router.links.network import SYSTEM, SystemNetwork, host_of, open_stream
 from quorate.shards.database.journal import Report
 from quorate.shards.database.roles import ACTIVE, LOOK_MS, STANDBY, Roles
+from quorate.shards.gate.connection_limits import ConnectionLimit, counted_host
 from quorate.shards.gate.relayed import label_of
 from quorate.shards.peers.mux import is_wildcard
 from quorate.shards.process.certificate import hosts_of, is_named
@@ -63,7 +64,7 @@ def describe_ports(config: NodeConfig) -> str:
 class StandbyPorts(SystemNetwork):
     """The system's network, whose :meth:`listen` hands the standby's listeners to the node."""
 
-    __slots__ = ("_config", "_listeners", "_most", "_own", "_passed", "_roles", "_warned")
+    __slots__ = ("_config", "_hosts", "_listeners", "_most", "_own", "_passed", "_roles", "_warned")
 
     def __init__(self, config: NodeConfig, roles: Roles) -> None:
         self._config: Final = config
@@ -74,6 +75,8 @@ class StandbyPorts(SystemNetwork):
         self._most: Final = 1 << 20 if files == resource.RLIM_INFINITY else files // 4
         """How many connections may be passed on. Each takes two descriptors, and the cache needs some."""
         self._passed = 0
+        self._hosts: Final = ConnectionLimit(self._most - self._most // 10)
+        """The active process allows an address more connections than a standby has."""
         self._warned: Final[dict[str, str]] = {}
 
     async def listen(self, host: str, port: int) -> _Listeners:
@@ -190,18 +193,24 @@ class StandbyPorts(SystemNetwork):
     async def _pass_on(self, client: trio.SocketStream, onward: trio.SocketStream) -> None:
         active = self._active()
         key = bytes.fromhex("" if active is None else json.loads(active.ports or "{}").get("key", ""))
+        host = host_of(client)
+        if not self._hosts.take(counted_host(host)):
+            self._warn("any", f"{host} has too many connections")
+            with client.socket, onward.socket:
+                return
         self._passed += 1
         try:
             with client.socket, onward.socket, suppress(trio.BrokenResourceError):
                 limit_silence(client)
                 if key:
-                    await onward.send_all(label_of(host_of(client), key))
+                    await onward.send_all(label_of(host, key))
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_copy, client, onward)
                     await _copy(onward, client)
                     nursery.cancel_scope.cancel()
         finally:
             self._passed -= 1
+            self._hosts.release(counted_host(host))
 
     async def _close(self, address: Address) -> None:
         for listener in self._listeners.pop(address, ()):

@@ -15,6 +15,8 @@ import trio
 
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.codec import pack, unpack
+from quorate.shards.access.audit import Audit, Outcome
+from quorate.shards.gate.gate import ITSELF
 from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.process.logs import log
 from quorate.shards.system.access import ADMIN_ROLE, Token
@@ -46,12 +48,12 @@ def is_taken(directory: Path) -> bool:
     return not is_left
 
 
-async def take_tokens(directory: Path, cluster: ClusterAccess) -> None:
+async def take_tokens(directory: Path, cluster: ClusterAccess, audit: Audit) -> None:
     """Asks the cluster to accept the tokens that are left in the node's data directory, until cancelled."""
     file = directory / FILE
     while True:
         token = _read(file)
-        if token is not None and await _accepted(cluster, token):
+        if token is not None and await _accepted(cluster, token, audit):
             file.unlink(missing_ok=True)
         await trio.sleep(LOOK_S)
 
@@ -72,7 +74,7 @@ def _read(file: Path) -> Token | None:
         return None
 
 
-async def _accepted(cluster: ClusterAccess, token: Token) -> bool:
+async def _accepted(cluster: ClusterAccess, token: Token, audit: Audit) -> bool:
     """Whether nothing is left to do for the token. Without a leader, the node tries again."""
     for record in (user_record(USER, [ADMIN_ROLE]), token_record(token)):
         code = await cluster.log(record)
@@ -82,4 +84,5 @@ async def _accepted(cluster: ClusterAccess, token: Token) -> bool:
         if code != Code.OK:
             return False
     log.warning("a token from this machine makes its owner an administrator", user=USER, token=token.id)
+    audit.note(ITSELF, "access-recover", f"token {token.id} of {USER}", Outcome.DONE)
     return True

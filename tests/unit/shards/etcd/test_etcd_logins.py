@@ -103,6 +103,16 @@ def test_without_access_control_a_valid_token_counts_and_no_token_is_refused() -
         assert cluster.logins().reader(Peer(shown, 0, wrong)) == shown
 
 
+async def test_without_access_control_only_a_client_without_a_certificate_logs_in() -> None:
+    text, token = new_token("alice")
+    cluster = Cluster()
+    cluster.access = cluster.access._replace(is_on=False, tokens={token.id: token})
+    peer = Peer(Caller("10.0.0.1", needs_token=True), 0, "")
+    assert (await cluster.logins().log_in(peer, "alice", text)).user == "alice"
+    with pytest.raises(Failure, match="authentication is not enabled"):
+        await cluster.logins().log_in(Peer(ALICE, 0, ""), "alice", text)
+
+
 def test_a_stream_does_not_begin_without_the_right() -> None:
     logins = Cluster().logins("other")
     with pytest.raises(Failure, match="permission denied"), logins.kept(ALICE, logins.reading):
