@@ -19,12 +19,13 @@ from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
 from quorate.ops.kubernetes.pods import Place
 from quorate.ops.kubernetes.volume import Volume, read_volume
-from quorate.ops.nodes.computer import Plan
+from quorate.ops.nodes.computer import Plan, directory_of, further_numbers, is_kept
 from quorate.ops.nodes.config import Options, merge, parse_address
 from quorate.ops.nodes.health_port import answering
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
 from quorate.shards.process.logs import log
+from quorate.shards.store.directory import may_be_last_copy
 
 PAUSE_S: Final = 2.0
 FOUNDED: Final = "founded"
@@ -62,8 +63,16 @@ class Start:
             "name": place.name, "advertise": f"{place.host(place.ordinal)}:{self._client_port}",
         }
         volume = await trio.to_thread.run_sync(read_volume, self._data)
-        if volume.is_removed:
-            # The pod has left the cluster and was wanted again later: its former data is of no use.
+        stores = [directory_of(self._data, number) for number in (1, *further_numbers(self._data))]
+        if volume.is_removed and may_be_last_copy(self._data):
+            raise Failure(
+                f"the cluster has replaced {place.name}, but its volume may have the last copy of a group: "
+                "if `quorate status --replicas` succeeds, delete its claim and the pod; otherwise see "
+                "`quorate recover --help`"
+            )
+        # Further processes may still have to hand their replicas over. The pod restarts when they have.
+        if volume.is_removed and not any(map(is_kept, stores)):
+            # The pod has left the cluster and was wanted again later: its previous data is of no use.
             notice(f"{place.name} was removed from the cluster and is wanted again: it joins as a new node")
             await trio.to_thread.run_sync(shutil.rmtree, self._data)
             volume = Volume()

@@ -2,8 +2,8 @@
 
 The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
 *k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
-runs, until it has handed its replicas over; then its directory is deleted. The port of ``--health`` exists
-once, and answers for all nodes.
+runs, until it has handed its replicas over; then its directory is deleted. A directory that may have the last
+copy of a group always stays. The port of ``--health`` exists once, and answers for all nodes.
 """
 
 from __future__ import annotations
@@ -74,6 +74,14 @@ def further_numbers(data: Path) -> list[int]:
 def is_member(directory: Path) -> bool:
     """Whether the cluster has admitted the further node with this directory, and not removed it."""
     return (directory / "admission").exists() and not (directory / "removed").exists()
+
+
+def is_kept(directory: Path) -> bool:
+    """Whether a further node's directory may have the last copy of a group, so that only an operator may
+    delete it."""
+    from quorate.shards.store.directory import may_be_last_copy  # which the supervisor seldom needs
+
+    return is_member(directory) or may_be_last_copy(directory)
 
 
 def _delete(directory: Path) -> None:
@@ -246,6 +254,13 @@ class _Computer:
                 await self._is_member.wait()
                 if (self._first.data / "removed").exists():
                     return
+                if is_kept(directory):
+                    log.error(
+                        f"{directory} stays, and its process does not run: the cluster has replaced its "
+                        "node, but it may have the last copy of a group. If `quorate status --replicas` "
+                        "succeeds, empty it and restart; otherwise `quorate recover` reads it"
+                    )
+                    return
                 if (directory / "removed").exists() or number > self._count:
                     try:
                         await trio.to_thread.run_sync(_delete, directory)
@@ -317,7 +332,7 @@ def _lacks(own: Settings, is_first: bool, running: RunningNode) -> str:
     for number in range(2, PROCESSES_MAX + 1):
         name = process_name(own.name, number)
         if name in away and not is_member(directory_of(own.data, number)):
-            return f"`quorate member replace {name}`, since the directory of {name} is gone"
+            return f"the directory of {name}: mount it or, if it is lost, `quorate member replace {name}`"
     return ""
 
 

@@ -39,6 +39,7 @@ from quorate.shards.system.records import (
 from quorate.shards.system.state import NODE_STATES, ClusterState, Member, NodeState, ReplicaRole, Setting
 from quorate.shards.system.timing import USUAL, Timing, describe_timing, timing_of
 
+GROUPS_NAMED_MAX: Final = 8
 PLANNED_STEPS_MAX: Final = 1000
 """Steps of a plan that is only shown."""
 NEW_GROUPS_MAX: Final = 1000
@@ -250,8 +251,8 @@ class ClusterAdministration:
 
     def _replace(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[old node, new node or 0]``: the old node's replicas go to the new one, or to the next that joins
-        under its name."""
-        _check(arguments, [int, int])
+        under its name. A third argument, True, accepts that this gives up a group's majority."""
+        _check(arguments, [int, int, bool] if len(arguments) > 2 else [int, int])
         _check_running(cluster)
         old, nodes = _member(cluster, arguments[0]), cluster.shard_map.nodes
         name = nodes[old.node].name
@@ -280,12 +281,17 @@ class ClusterAdministration:
             records.append(member_record(new, new._replace(state=NodeState.ACTIVE, takes_over=old.node)))
         elif is_up:
             raise Refusal(f"{name} is running: name the node that replaces it, or stop it first")
+        stuck = self._without_quorum(cluster, whole)
+        if stuck and old.state != NodeState.LOST and arguments[2:] != [True]:
+            raise Refusal(
+                f"group {', '.join(map(str, stuck[:GROUPS_NAMED_MAX]))} has no majority, so a new node could "
+                f"not get its data: start {name} with its old directory, or another node that is down. If "
+                "their disks are lost for good, see `quorate recover --help`. `quorate member replace "
+                f"{name} --accept-loss` gives {name} up anyway"
+            )
         state = NodeState.LEAVING if is_up else NodeState.LOST
         records += [member_record(one, one._replace(state=state)) for one in whole]
-        value = {
-            "node": old.node, "name": name, "state": NODE_STATES[state],
-            "without_quorum": self._without_quorum(cluster, whole),
-        }
+        value = {"node": old.node, "name": name, "state": NODE_STATES[state], "without_quorum": stuck}
         return Outcome(value, records)
 
     def _spare_after(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:

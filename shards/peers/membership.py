@@ -15,7 +15,7 @@ from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
 from quorate.shards.peers.handshake import Hello, Refusal, RefusalCode, decode_items
-from quorate.shards.system.computers import computer_of
+from quorate.shards.system.computers import NAME_TAKEN, computer_of
 from quorate.shards.system.state import ClusterState, NodeState
 
 LABELS_MAX: Final = 32
@@ -67,7 +67,7 @@ def objection_to_member(state: ClusterState, theirs: Hello) -> Refusal | None:
     if known.store_id != theirs.store_id:
         return Refusal(RefusalCode.DISCONNECT, f"{theirs.name} has the id of another node, {known.name}")
     if known.name != theirs.name:
-        return Refusal(RefusalCode.REMOVED, f"{theirs.name} was lost, and a new node has taken its name")
+        return Refusal(RefusalCode.REMOVED, f"{theirs.name} {NAME_TAKEN}")
     return None
 
 

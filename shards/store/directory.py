@@ -36,6 +36,7 @@ from quorate.shards.store.small_file import (
     sync_directory,
     write_small_file,
 )
+from quorate.shards.system.computers import NAME_TAKEN
 
 FORMAT_VERSION: Final = 4
 """Version of everything in the directory. The feature level tells releases apart from this version on, so a
@@ -102,7 +103,7 @@ class StoreDirectory:
                 )
             if not recovers and (path / "unfinished").exists():
                 raise DirectoryRefused(f"the recovery of {path} was interrupted: run `quorate recover` again")
-            return cls._open_locked(path, name, lock)
+            return cls._open_locked(path, name, lock, recovers)
         except OSError as error:
             lock.release()
             raise _unusable(path, error) from error
@@ -111,7 +112,7 @@ class StoreDirectory:
             raise
 
     @classmethod
-    def _open_locked(cls, path: Path, name: str, lock: DirectoryLock) -> StoreDirectory:
+    def _open_locked(cls, path: Path, name: str, lock: DirectoryLock, recovers: bool) -> StoreDirectory:
         _check_marker(path)
         try:
             fields = read_small_file(path / "store")
@@ -145,7 +146,7 @@ class StoreDirectory:
                 f"{path} is the directory of node {fields['node']!r}, not of {name!r}: "
                 "give each node a directory of its own", fields["node"],
             )
-        if removed is not None:
+        if removed is not None and not (recovers and _is_unconfirmed(removed)):
             raise RemovedFromCluster(f"{removed['reason']}; to join again, start with an empty directory")
         directory = cls(path, name, bytes.fromhex(fields["id"]), lock)
         directory._has_database = fields["database"]
@@ -301,6 +302,21 @@ def _check_no_cache(path: Path) -> None:
             f"{path} is only the cache of a cluster whose data is in a database: use --database, or another "
             "directory"
         )
+
+
+def may_be_last_copy(path: Path) -> bool:
+    """Whether the cluster has given up this directory's node without confirming that other nodes have all its
+    groups. Only an operator may delete such a store."""
+    try:
+        removed = read_small_file(path / "removed")
+    except (SmallFileDamaged, ValueError, OSError):
+        return True
+    return removed is not None and _is_unconfirmed(removed)
+
+
+def _is_unconfirmed(removed: Mapping[str, Any]) -> bool:
+    # A cluster forgets a node only after all its replicas have moved, but gives its name away before.
+    return str(removed["reason"]).endswith(NAME_TAKEN)
 
 
 def node_of(path: Path) -> str:

@@ -5,7 +5,12 @@ Users' names have no ``+``. So the name tells a node's computer from its admissi
 
 from __future__ import annotations
 
+from typing import Final
+
 from quorate.shards.system.state import ClusterState, Member
+
+NAME_TAKEN: Final = "was lost, and a new node has taken its name"
+"""How the refusal of a replaced node ends. Never change it: directories keep it, and all releases send it."""
 
 
 def computer_of(name: str) -> str:

@@ -56,6 +56,30 @@ def test_a_computer_is_not_ready_until_a_process_without_its_directory_is_replac
 
 
 @slow
+def test_the_only_copy_of_a_group_outlives_the_replacement_of_its_process(tmp_path):
+    further, away = tmp_path / "n1" / "+2", tmp_path / "not mounted"
+    with computers_of(tmp_path, 1, 2) as computers:
+        computers.wait_for(even([1], 2))
+        assert computers.add_to_all() == 1
+        assert computers.running[1].end() == 0
+        further.rename(away)
+        computers.start(1, 2)
+        wait_until(lambda: "--accept-loss" in computers.run("member", "replace", "n1+2").stderr)
+        assert computers.run("member", "replace", "n1+2", "--accept-loss").returncode == 0
+        wait_until((further / "admission").exists)
+        assert computers.running[1].end() == 0
+
+        shutil.rmtree(further)
+        away.rename(further)
+        computers.start(1, 2)
+        wait_until(lambda: "may have the last copy" in computers.said(1), state=lambda: computers.said(1))
+        assert computers.running[1].end() == 0
+        assert computers.run("recover", str(tmp_path / "n1"), "--yes").returncode == 0
+        computers.start(1, 2).wait_until_ready()
+        assert computers.add_to_all() == 2
+
+
+@slow
 def test_a_process_that_is_wanted_again_while_it_leaves_joins_anew(tmp_path):
     with computers_of(tmp_path, 3, 2) as computers:
         computers.wait_for(even([1, 2, 3], 2))

@@ -208,12 +208,13 @@ async def remove(
 
 @app.command
 async def replace(
-    old: NodeName, new: NodeName | None = None, /, *, background: Flag = False, common: Common = DEFAULTS
+    old: NodeName, new: NodeName | None = None, /, *, background: Flag = False, accept_loss: Flag = False,
+    common: Common = DEFAULTS,
 ) -> int:
     """Give the place of a node whose disk or computer is lost to another one.
 
     Without NEW, print the command that starts the node again, with an empty directory. It may have the same
-    name. Exit code 3: there is no such node.
+    name. The command refuses while a group of the node has no majority. Exit code 3: there is no such node.
 
     Parameters
     ----------
@@ -223,27 +224,30 @@ async def replace(
         The name or number of the node that takes over its replicas.
     background
         Do not wait for the end.
+    accept_loss
+        Give the node up although groups have no majority without it. Only `quorate recover` can then revive
+        them.
     """
     async with changing_slowly(common) as (client, change):
         cluster = await _raft_cluster(client, "member-replace")
         found = _find(cluster, old)
         successor = None if new is None else _find(cluster, new)
         to = 0 if successor is None else successor["node"]
-        answer = await administer(client, "member-replace", found["node"], to)
+        answer = await administer(client, "member-replace", found["node"], to, *[True] * accept_loss)
         change.unfinished = f"the replicas of {found['name']} are still on their way to other nodes"
         stuck = answer.pop("without_quorum", ())  # Nodes of older releases do not send it.
         if stuck:
             name = found["name"]
             notice(
                 f"groups without a majority: {', '.join(map(str, stuck))}; a new node cannot get their data, "
-                f"so keep the old directory of {name}, and start {name} with it if you can, or another node "
-                "that is down; if their disks are lost for good, see `quorate recover --help`"
+                f"so keep the old directory of {name}, and start another node that is down; if their disks "
+                "are lost for good, see `quorate recover --help`"
             )
         if successor is None and (directory := suffix_of(found["name"])):
             computer = computer_of(found["name"])
             notice(
-                f"delete {directory} in the data directory of {computer}, if it is still there; the process "
-                f"then joins anew, unless {computer} now has fewer --processes"
+                f"move {directory} out of the data directory of {computer}, if it is still there; the "
+                f"process then joins anew, unless {computer} now has fewer --processes"
             )
             return await write_result(common.write, Answer(answer))
         if successor is None:

@@ -17,7 +17,7 @@ from quorate.ops.cli.exits import DONE, FAILED, Failure, notice
 from quorate.ops.cli.output import Column, write_rows
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_bytes
-from quorate.ops.nodes.computer import directory_of, further_numbers, is_member
+from quorate.ops.nodes.computer import directory_of, further_numbers, is_kept
 from quorate.ops.nodes.database import DatabaseUrl, Schema, directory_or_database
 from quorate.primitives.errors import MachineMissing
 from quorate.router.lineage import successor_id
@@ -123,7 +123,7 @@ def _further(*directories: Path) -> list[Path]:
             "to give up its groups"
         )
     found = [directory_of(data, number) for data in directories for number in further_numbers(data)]
-    return [path for path in found if is_member(path)]
+    return [path for path in found if is_kept(path)]
 
 
 def _recover_database(url: str, schema: str, *, yes: bool) -> int:

@@ -140,7 +140,7 @@ def test_leaderships_stay_where_an_administrator_moved_them_while_the_balancer_i
     engines.run_until(lambda: leads(preferred))
 
 
-def test_a_node_that_is_given_up_is_named_with_the_groups_that_need_it() -> None:
+def test_a_node_that_groups_need_is_given_up_only_if_the_loss_is_accepted() -> None:
     """Otherwise an operator might delete the only copy that can still help."""
     engines = Administered(5, groups=5, balanced=True)
     placed = engines.state.placements
@@ -154,7 +154,9 @@ def test_a_node_that_is_given_up_is_named_with_the_groups_that_need_it() -> None
         if group != SYSTEM_GROUP and {4, 5} <= {one.node for one in replicas}
     ]
     assert needed
-    assert set(needed) <= set(engines.ask(1, "member-replace", 5, 0)["without_quorum"])
+    assert "--accept-loss" in engines.ask(1, "member-replace", 5, 0)
+    assert engines.state.members[5].state == NodeState.ACTIVE
+    assert set(needed) <= set(engines.ask(1, "member-replace", 5, 0, True)["without_quorum"])
 
 
 def test_a_spare_replaces_a_node_that_stays_away() -> None:
