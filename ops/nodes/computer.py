@@ -27,8 +27,8 @@ import trio
 from quorate.ops.cli import logs
 from quorate.ops.cli.exits import DONE, INTERRUPTED, Failure, report
 from quorate.ops.cli.signals import end_of_input, received
-from quorate.ops.nodes.config import Address, Options, Settings, settings
-from quorate.ops.nodes.fitness import processors
+from quorate.ops.nodes.config import CACHE_MIB_DEFAULT, Address, Options, Settings, settings
+from quorate.ops.nodes.fitness import memory_limit, processors
 from quorate.ops.nodes.health_port import answering
 from quorate.ops.nodes.notify import ServiceManager
 from quorate.ops.nodes.supervisor import Ended, Event, Ready, Service, supervise
@@ -43,6 +43,8 @@ if TYPE_CHECKING:
     from quorate.shards.node.node import RunningNode
 
 PROCESSES_MAX: Final = 32
+NODE_MIB: Final = 512
+"""The memory that docs/planning.md asks for a node with the default cache."""
 STOP_S: Final = 25.0
 """For a node to hand its leaderships over, and to close its store. The systemd unit allows 30 s."""
 _LOOK_S: Final = 0.2
@@ -50,12 +52,13 @@ _STARTING: Final = "its process to start"
 Served = Callable[[], Awaitable[None]]
 
 
-def count_of(given: int | str | None) -> int:
-    """The number of processes. ``auto`` leaves a quarter of the cores to syncs and compactions. Raises
-    Failure."""
+def count_of(given: int | str | None, cache_mib: int = CACHE_MIB_DEFAULT) -> int:
+    """The number of processes. ``auto`` leaves a quarter of the cores to syncs and compactions, and stays
+    within a container's memory. Raises Failure."""
     text = "1" if given is None else str(given).strip().lower()
     if text == "auto":
-        return min(max(1, int(processors() * 3 / 4)), PROCESSES_MAX)
+        fitting = memory_limit() / ((NODE_MIB - CACHE_MIB_DEFAULT + cache_mib) << 20)
+        return max(1, int(min(processors() * 3 / 4, fitting, PROCESSES_MAX)))
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= PROCESSES_MAX):
         raise Failure(f"--processes {given}: expected a number from 1 to {PROCESSES_MAX}, or auto")
     return int(text)
@@ -155,9 +158,9 @@ class Plan:
 
     def __init__(self, options: Options) -> None:
         """Raises Failure."""
-        self.count: Final = count_of(options.processes)
         self.options: Final = msgspec.structs.replace(options, processes=None)
         self.first: Final = settings(self.options)
+        self.count: Final = count_of(options.processes, self.first.cache_mib)
         further = [] if self.first.database else further_numbers(self.first.data)
         self.numbers: Final = sorted({*range(1, self.count + 1), *further})
         if len(self.numbers) > 1:

@@ -66,6 +66,7 @@ _LOST: Final = {
 }
 _REMOTE: Final = ("nfs", "nfs4", "cifs", "smb3", "fuse.sshfs", "9p")
 _CGROUPS: Final = Path("/sys/fs/cgroup")
+_OWN_CGROUPS: Final = Path("/proc/self/cgroup")
 
 
 class Finding(NamedTuple):
@@ -271,13 +272,19 @@ def _speed() -> tuple[float, float]:
 
 
 def processors() -> float:
-    """Processors that this process may use, as far as its control groups allow."""
-    count = float(len(os.sched_getaffinity(0)))
-    for text in _limits("cpu.max"):
-        quota, _, period = text.partition(" ")
-        if quota != "max":
-            count = min(count, int(quota) / int(period))
-    return count
+    """The CPUs that this process may use, as far as its control groups allow."""
+    quotas = [
+        *(text.split() for text in _limits("", "cpu.max")),
+        *zip(_limits("cpu", "cpu.cfs_quota_us"), _limits("cpu", "cpu.cfs_period_us"), strict=False),
+    ]
+    limits = [int(quota) / int(period) for quota, period in quotas if quota not in ("max", "-1")]
+    return min([float(len(os.sched_getaffinity(0))), *limits])
+
+
+def memory_limit() -> float:
+    """The bytes that this process's control groups allow; infinite without a limit."""
+    limits = (*_limits("", "memory.max"), *_limits("memory", "memory.limit_in_bytes"))
+    return min([math.inf, *(int(text) for text in limits if text != "max")])
 
 
 def _memory() -> float:
@@ -289,19 +296,21 @@ def _memory() -> float:
                 found = int(line.split()[1]) << 10
     except OSError:
         pass  # A hardened service cannot see it.
-    return min([found, *(int(text) for text in _limits("memory.max") if text != "max")])
+    return min(found, memory_limit())
 
 
-def _limits(name: str) -> Iterator[str]:
-    """The contents of a control file, for the process's control group and those around it."""
+def _limits(controller: str, name: str) -> Iterator[str]:
+    """The contents of a control file, for the process's control group and those around it. ``controller`` is
+    that of cgroup v1; empty for v2. A container sees its own group as the root, whatever its path is."""
     try:
-        groups = Path("/proc/self/cgroup").read_text().splitlines()
+        groups = [line.split(":", 2) for line in _OWN_CGROUPS.read_text().splitlines()]
     except OSError:
         return
-    own = next((line[3:] for line in groups if line.startswith("0::")), "/")
-    folder = Path(f"{_CGROUPS}{own}")
+    own = next((path for _, controllers, path in groups if controller in controllers.split(",")), "/")
+    root = _CGROUPS / controller
+    folder = Path(f"{root}{own}")
     for one in (folder, *folder.parents):
-        if one == _CGROUPS.parent:
+        if one == root.parent:
             return
         if (one / name).is_file():
             yield (one / name).read_text().strip()
