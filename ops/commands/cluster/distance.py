@@ -6,10 +6,11 @@ from typing import Annotated, Final
 
 from quorate.ops.cli.arguments import Flag, Seconds
 from quorate.ops.cli.common import DEFAULTS, Common, administer, changing, reading
-from quorate.ops.cli.exits import Failure, UsageError
+from quorate.ops.cli.exits import Failure, UsageError, notice
 from quorate.ops.cli.output import Answer, write_result
 from quorate.ops.cli.program import Parameter
 from quorate.ops.cli.values import show_seconds
+from quorate.primitives.wire.limits import SESSION_TIMEOUT_MS_MIN
 
 _TIMING: Final = {
     "election_s": "election timeout", "heartbeat_s": "heartbeat",
@@ -44,6 +45,12 @@ async def timing(
             found = await administer(client, "timing", *wanted)
     if "election_s" not in found:
         raise Failure(_OLDER)
+    if election is not None and found["session_timeout_min_s"] * 1000 > SESSION_TIMEOUT_MS_MIN:
+        notice(
+            "running programs keep their session timeouts: restart those with less than "
+            f"{show_seconds(found['session_timeout_min_s'])} (the default is 10s), or a silent node can cost "
+            "them their locks"
+        )
     text = ", ".join(f"{words} {show_seconds(found[name])}" for name, words in _TIMING.items())
     return await write_result(common.write, Answer({name: found[name] for name in _TIMING}, text))
 
