@@ -68,7 +68,7 @@ async def status(
 
     Nodes and groups are printed as the node that answers sees them. Exit code 5: a group has no leader. With
     --hashes, 1: the replicas of a group differ; 5: the hash of a replica is missing. With --replicas, 5: a
-    replica is missing, down or behind. Then do not stop another node.
+    replica is missing, down, behind or cut off from another. Then do not stop another node.
 
     Parameters
     ----------
@@ -147,13 +147,14 @@ def check_leaders(status: Mapping[str, Any]) -> None:
 
 
 def check_replicas(status: Mapping[str, Any]) -> None:
-    """Raises Failure if a replica is missing, down or behind, or if that is unknown."""
+    """Raises Failure if a replica is missing, down, cut off or behind, or if that is unknown."""
     if "database" in status and not status["database"]["standbys"]:
         raise Failure("no standby could take over at once: start one, or let it catch up", UNAVAILABLE)
     if "led" not in status:
         raise Failure("could not determine whether all replicas are up; try again", UNAVAILABLE)
     if incomplete := status["led"]["incomplete"]:
-        raise Failure(f"a replica is missing, down or behind in group {_named(incomplete)}", UNAVAILABLE)
+        text = f"a replica is missing, down, cut off or behind in group {_named(incomplete)}"
+        raise Failure(text, UNAVAILABLE)
 
 
 def compare(hashes: Sequence[Row]) -> list[dict[str, Any]]:

@@ -152,6 +152,29 @@ def _about_processes(database: Mapping[str, Any]) -> list[Reason]:
     return found
 
 
+def _is_reached(node: Mapping[str, Any], own: str) -> bool:
+    """Whether other nodes are connected to a node that ``own`` cannot reach."""
+    return own in node.get("missed_by", ()) and bool(node["reached_by"])
+
+
+def _about_links(own: str, nodes: Sequence[Mapping[str, Any]]) -> list[Reason]:
+    up = {node["name"] for node in nodes if node["up"] or _is_reached(node, own)}
+    causes = {
+        (node["name"], peer): _sentence(why) for node in nodes
+        for peer, why in node.get("unreachable", {}).items()
+    }
+    missed = [(name, node["name"]) for node in nodes for name in node.get("missed_by", ())]
+    found: dict[frozenset[str], Reason] = {}
+    for one, other in (*causes, *missed):
+        if {one, other} <= up:
+            advice = "Repair the network between them, and stop no node until then."
+            found.setdefault(frozenset(map(computer_of, (one, other))), Reason(  # Both may tell.
+                "warning", f"{one} and {other} are both up but cannot reach each other.",
+                f"{causes.get((one, other), '')} {advice}".lstrip(), "nodes",
+            ))
+    return list(found.values())
+
+
 def _about_nodes(
     own: str, nodes: Sequence[Mapping[str, Any]], away: Sequence[str], is_on_database: bool
 ) -> list[Reason]:
@@ -164,6 +187,8 @@ def _about_nodes(
             "bad", f"{own} can reach only {len(nodes) - len(away)} of {len(nodes)} nodes.",
             "It may be cut off from a healthy majority: check another node too.", "nodes",
         ))
+    # A node that others reach is running. Replacing it would give up a healthy copy.
+    away = [node["name"] for node in nodes if node["name"] in away and not _is_reached(node, own)]
     if away and is_on_database:
         found.append(Reason("warning", f"{_join(away)} is not responding.", "It may be overloaded.", "nodes"))
     elif away:
@@ -172,7 +197,7 @@ def _about_nodes(
         known = {peer: why for node in nodes for peer, why in node.get("unreachable", {}).items()}
         causes = [known[name] for name in named if name in known][:CAUSES_MAX]
         further = next((name for name in named if suffix_of(name)), "")
-        if_lost = further and f" If the directory of {further} is gone: `quorate member replace {further}`."
+        if_lost = further and f" If the disk of {further} is lost: `quorate member replace {further}`."
         found.append(Reason(
             "warning", f"{_join(named)} {'is' if is_one else 'are'} not responding.",
             "".join(f"{why[0].upper()}{why[1:]}. " for why in causes) +
@@ -185,18 +210,9 @@ def _about_nodes(
             "info", f"{_join(older)} {'runs' if len(older) == 1 else 'run'} an older release.",
             "When all nodes are upgraded, run `quorate cluster upgrade`.", "nodes",
         ))
-    up = {node["name"] for node in nodes if node["up"]}
-    pairs: set[frozenset[str]] = set()
+    found += _about_links(own, nodes)
     for node in nodes:
         computer = computer_of(node["name"])
-        for peer, why in node.get("unreachable", {}).items():
-            pair = frozenset((computer, computer_of(peer)))
-            if {node["name"], peer} <= up and pair not in pairs:  # Both may tell.
-                pairs.add(pair)
-                found.append(Reason(
-                    "warning", f"{node['name']} and {peer} are both up but cannot reach each other.",
-                    f"{why[0].upper()}{why[1:]}.", "nodes",
-                ))
         for name, problem in node["problems"]:
             if name == "disk":
                 found.append(Reason(

@@ -54,7 +54,7 @@ class Overview:
         self.led: Mapping[int, bool] = {}
         """Every group of the cluster, and whether it has a leader, as far as a node knows."""
         self.incomplete: Sequence[int] = ()
-        """The groups with a replica that is missing, down or behind."""
+        """The groups with a replica that is missing, down, cut off or behind."""
 
     def take(
         self, now_s: float, nodes: Sequence[Mapping[str, Any]], connected: Container[int],
@@ -83,13 +83,16 @@ class Overview:
         if cluster is not None:
             self._members = {node["node"]: node for node in cluster["nodes"]}
         levels = known_levels(nodes, statuses)
-        older = older_nodes(levels)
+        older, links = older_nodes(levels), _links(statuses)
         shown = [
             _node(
                 # An older release may not know the question.
                 {**row, "up": row["up"] or (row["node"] in older and row["node"] in connected)},
                 answers.get(row["node"]), self._members.get(row["node"]), is_older=row["node"] in older,
-            ) for row in page["nodes"]
+            ) | {
+                "reached_by": [names[node] for node in names if links.get((node, row["node"]))],
+                "missed_by": [names[node] for node in names if links.get((node, row["node"])) is False],
+            } for row in page["nodes"]
         ]
         if database is not None:
             levels = process_levels(database)
@@ -98,7 +101,7 @@ class Overview:
             row["group"]: {**row, "waiting": waiting.get(row["group"], 0)} for row in page["groups"]
         }
         self.led = _led(statuses, connected, replicas)
-        self.incomplete = _incomplete(statuses, replicas)
+        self.incomplete = _incomplete(statuses, replicas, links)
         leaderless = [group for group, is_led in self.led.items() if not is_led]
         settings = {
             **_settings(answers.values()),
@@ -172,11 +175,22 @@ def _led(
     return dict(sorted({**found, **seen}.items()))
 
 
+def _links(statuses: Mapping[int, Mapping[str, Any]]) -> dict[tuple[int, int], bool]:
+    """For each node that has answered, and each other node: whether the first is connected to the second."""
+    return {
+        (node, one["node"]): bool(one["connected"])
+        for node, status in statuses.items() for one in status.get("nodes", ()) if one["node"] != node
+    }
+
+
 def _incomplete(
-    statuses: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]]
+    statuses: Mapping[int, Mapping[str, Any]], replicas: Mapping[int, Sequence[int]],
+    links: Mapping[tuple[int, int], bool],
 ) -> list[int]:
-    """The groups whose replicas are not all there and up to date. A replica is also behind if it lacks
-    entries that another one has cut from its log: they may be few, but large."""
+    """The groups whose replicas are not all there, connected and up to date. A replica is also behind if it
+    lacks entries that another one has cut from its log: they may be few, but large. Every link counts, not
+    only the leader's, since the others need each other once the leader stops."""
+    broken = [pair for pair, is_up in links.items() if not is_up]
     applied = {
         (node, one["group"]): one["applied"] for node, status in statuses.items() for one in status["groups"]
     }
@@ -189,6 +203,7 @@ def _incomplete(
     return [
         group for group, nodes in sorted(replicas.items())
         if any(applied.get((node, group), -1) < needed.get(group, 0) for node in nodes if node not in partial)
+        or any(one in nodes and other in nodes for one, other in broken)
     ]
 
 

@@ -53,6 +53,20 @@ def test_a_leader_that_is_slow_to_answer_still_leads() -> None:
     assert found.led == {3: True, 4: True}
 
 
+@pytest.mark.parametrize("asked", [1, 3])
+def test_a_cut_link_is_named_at_every_node_and_no_node_may_stop_or_be_replaced(asked: int) -> None:
+    connected = {1: {1, 3}, 2: {2, 3}, 3: {1, 2, 3}}
+    answers = {node: answer((1, "leader" if node == 3 else "follower", 3)) for node in connected[asked]}
+    for node, one in answers.items():
+        one["status"]["nodes"] = [{"node": peer, "connected": peer in connected[node]} for peer in connected]
+    found = Overview(f"n{asked}")
+    found.take(0, NODES[:3], connected[asked], answers, None, [], {1: (1, 2, 3)})
+    assert found.incomplete == [1]
+    (reason,) = [one for one in found.sections["health"] if one["weight"] == "warning"]
+    assert {"n1", "n2", "both", "up"} <= set(reason["text"].split())
+    assert "replace" not in reason["more"]
+
+
 def test_another_node_may_stop_only_while_every_replica_is_up_and_has_caught_up() -> None:
     """Group 2 has a replica that is behind, group 3 one on a silent node, and group 4 one that is missing."""
     ahead, behind = answer((1, "leader", 1), (2, "leader", 1)), answer((1, "follower", 1), (2, "follower", 1))
@@ -150,6 +164,7 @@ def test_two_nodes_that_cannot_reach_each_other_are_named() -> None:
         {**NODE, "name": "n3", "unreachable": {"n2": "no answer"}},
     ]
     text = "n2 and n3 are both up but cannot reach each other. Cannot reach n3: no answer."
+    text += " Repair the network between them, and stop no node until then."
     assert shown(reasons("n1", nodes, [], [], None, 0)) == [("warning", text)]
 
 
