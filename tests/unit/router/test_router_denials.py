@@ -91,6 +91,8 @@ def test_many_refused_commands_get_their_errors_without_growing_pauses() -> None
     driver.wait(driver.command(counter("a"), CounterOp.ADD, [1]))
     cluster.fault = lambda: "denied"
     calls = [driver.command(counter("a"), CounterOp.ADD, [1]) for _ in range(100)]
+    for call in calls:
+        call.is_alone = True  # The model refuses no batch.
     driver.run(lambda: all(call.done for call in calls), 5 * driver.core.settings.backoff_max_ms)
     assert {call.answer.code for call in calls} == {Code.DENIED}
 
