@@ -15,7 +15,8 @@ from quorate.router.tls.x509 import Certificate, elements
 
 _BEGIN: Final = re.compile(r"-----BEGIN (?:X509 )?CERTIFICATE-----")
 _CERTIFICATE: Final = re.compile(rf"{_BEGIN.pattern}([^-]*)-----END (?:X509 )?CERTIFICATE-----")
-_LIST: Final = re.compile(r"-----BEGIN X509 CRL-----([^-]*)-----END X509 CRL-----")
+_LIST_BEGIN: Final = "-----BEGIN X509 CRL-----"
+_LIST: Final = re.compile(rf"{_LIST_BEGIN}([^-]*)-----END X509 CRL-----")
 _KEY: Final = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----")
 _ENCRYPTED: Final = re.compile(r"-----BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED")
 _JOINED: Final = re.compile(r"^-----END [A-Z0-9 ]+-----[^\r\n]*-----BEGIN ", re.MULTILINE)
@@ -42,7 +43,12 @@ def lists_in(content: bytes) -> list[bytes]:
     """The lists of revoked certificates in a file, in DER format. Raises ValueError."""
     if _is_binary(content):
         return []
-    return [a2b_base64(block) for block in _LIST.findall(decode_text(content, "replace"))]
+    text = decode_text(content, "replace")
+    blocks, last_line = _LIST.findall(text), text.rstrip().rpartition("\n")[2].strip()
+    # Skipping a list that is cut off would let its certificates in again.
+    if len(blocks) != text.count(_LIST_BEGIN) or (last_line.strip("-") and _LIST_BEGIN.startswith(last_line)):
+        raise ValueError("it has a list of revoked certificates without an end")
+    return [a2b_base64(block) for block in blocks]
 
 
 def fault_of_certificate(path: str, content: bytes) -> str | None:
