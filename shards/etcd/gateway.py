@@ -129,9 +129,7 @@ class Gateway:
         self._view: Final = LocalView(node.engine, namespace)
         self._leaders: Final = Leaders(self._view)
         self._alarms: Final = Alarms(node.engine, self._view)
-        self._cluster: Final = Cluster(
-            node, namespace, self._view, self._alarms, is_secured=gate.credentials is not None
-        )
+        self._cluster: Final = Cluster(node, namespace, self._view, self._alarms)
         self._snapshots: Final = Snapshots(settings.stream_backup)
         # Their clients count as connections of the node's own port, which must keep room for others.
         self._callers_max: Final = min(CALLERS_MAX, limits.all - limits.all // 10)
@@ -509,7 +507,9 @@ class Gateway:
         else:
             await self._logins.caller(peer, self._logins.reading, is_local=True)
             header = self._header(0)
-        return encode("MemberListResponse", {"header": header, "members": list(self._cluster.members())})
+        shown = peer.caller  # Over TLS it has a certificate, or needs a token in its place.
+        members = self._cluster.members(uses_tls=bool(shown.user or shown.is_trusted or shown.needs_token))
+        return encode("MemberListResponse", {"header": header, "members": list(members)})
 
     async def _status(self, peer: Peer, data: bytes) -> bytes:
         """``Status``: needs no other node."""

@@ -87,7 +87,7 @@ def recover(directory: Directory, /) -> int:
     except OSError as error:
         raise Failure(f"cannot write to {directory}: {(error.strerror or str(error)).lower()}") from None
     if not is_taken(directory):
-        notice("the token works once the node runs and its cluster has a leader")
+        notice("the token works once this node runs, is no standby, and its cluster has a leader")
     write_line(text)
     return DONE
 

@@ -36,21 +36,20 @@ def service_name(namespace: str) -> str:
 class Cluster:
     """What the node knows of the cluster, for clients of one key space."""
 
-    def __init__(
-        self, node: MeasuredNode, namespace: str, view: LocalView, alarms: Alarms, *, is_secured: bool
-    ) -> None:
+    def __init__(self, node: MeasuredNode, namespace: str, view: LocalView, alarms: Alarms) -> None:
         self._node: Final = node
         self._namespace: Final = namespace
         self._view: Final = view
         self._alarms: Final = alarms
-        self._scheme: Final = "https" if is_secured else "http"
         self._size = -math.inf, 0
         """When the store was measured, and its size."""
 
     # --- Cluster --------------------------------------------------------------------------------------
 
-    def members(self) -> Iterator[Fields]:
-        """The members of ``MemberListResponse``."""
+    def members(self, *, uses_tls: bool) -> Iterator[Fields]:
+        """The members of ``MemberListResponse``. Clients take their endpoints from it. So while TLS is being
+        switched on, a client that asks without TLS must get addresses without."""
+        scheme = "https" if uses_tls else "http"
         state = self._node.engine.cluster
         if state is None:
             return
@@ -59,8 +58,8 @@ class Cluster:
             address = service_of(state.members[number].labels, service_name(self._namespace))
             yield {
                 "ID": int(number), "name": info.name if database is None else database.name,
-                "peerURLs": [f"{self._scheme}://{info.peer_address}"],
-                "clientURLs": [f"{self._scheme}://{address}"] if address else [],
+                "peerURLs": [f"{scheme}://{info.peer_address}"],
+                "clientURLs": [f"{scheme}://{address}"] if address else [],
             }
         # Clients that take their endpoints from this list need the standbys.
         standbys: dict[str, str] = {}
@@ -68,7 +67,7 @@ class Cluster:
             standbys.update(database.others(f"etcd {self._namespace}".strip()))
             standbys.update(database.others(f"advertised etcd {self._namespace}".strip()))
         for name, address in standbys.items():
-            url = f"{self._scheme}://{address}"
+            url = f"{scheme}://{address}"
             yield {"ID": 1 << 32 | crc32(name.encode()), "name": name, "peerURLs": [url], "clientURLs": [url]}
 
     # --- Maintenance ----------------------------------------------------------------------------------
