@@ -274,6 +274,20 @@ def test_tokens_count_only_where_they_replace_a_certificate_if_access_control_is
             assert client.values(b"a") == [b"1"]
 
 
+def test_members_have_the_scheme_of_the_client_while_tls_is_being_switched_on(tmp_path: Path) -> None:
+    create_ca(tmp_path, 1)
+    create_node(tmp_path, "n1", (), 1)
+    create_client(tmp_path, "alice", 1)
+    files = quorate.Tls(tmp_path / "ca.crt", tmp_path / "n1.crt", tmp_path / "n1.key")
+    tls = ssl.create_default_context(cafile=str(tmp_path / "ca.crt"))
+    tls.load_cert_chain(tmp_path / "alice.crt", tmp_path / "alice.key")
+    with running(tmp_path, tls=files, allow_plaintext=True) as node:
+        for scheme, context in (("http", None), ("https", tls)):
+            with node.client(tls=context) as client:
+                [member] = client.ask("MemberList")["members"]
+            assert member["peerURLs"][0].startswith(f"{scheme}://")
+
+
 @pytest.mark.long("scenarios")
 def test_a_key_space_is_compacted_although_its_quota_is_full(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
