@@ -212,6 +212,7 @@ class Pair(Site):
     def start(self):
         super().start()
         self.admin("pause", True)  # The replica stays where it is.
+        self.admin("timing", 2000, -1)  # A busy host causes no election, in which nodes open no sessions.
         (replica,) = self.admin("group", 1)["replicas"]
         self._ids = {info.name: int(info.id) for info in self.root.shard_map().nodes.values()}
         self.home, self.away = sorted(self.nodes, key=lambda node: self._ids[node.name] != replica["node"])
