@@ -7,7 +7,7 @@ import ssl
 import stat
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 from quorate.primitives.public import publish
 from quorate.router.small_files import read_small
@@ -83,6 +83,8 @@ class Credentials:
         self._is_told = False
         """Whether the caller knows that they cannot be used."""
         self._revoked: Revoked = frozenset()
+        self._intermediates: Final[dict[bytes, Revoked]] = {}
+        """By the name of a certificate's issuer. A resumed session of TLS 1.2 has forgotten its own."""
         self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = self._load()
         """For connections to nodes, for those to this node, for those of clients that may show a token
         instead of a certificate, and for those of etcd's clients."""
@@ -131,9 +133,26 @@ class Credentials:
             context.set_alpn_protocols(self._protocols)
         return context
 
+    def shown(self, tls: Any) -> Certificate | None:
+        """The other end's certificate, after the handshake of an ``ssl.SSLObject``. Raises ValueError."""
+        encoded = tls.getpeercert(binary_form=True)
+        if not encoded:
+            return None
+        certificate = Certificate(encoded)
+        known = self._intermediates.get(certificate.issuer, frozenset())
+        if tls.session_reused:
+            certificate.intermediates = known
+        elif between := tls._sslobj.get_verified_chain()[1:-1]:  # It is public from Python 3.13 on.
+            signers = [Certificate(ssl.PEM_cert_to_DER_cert(one.public_bytes())) for one in between]
+            certificate.intermediates = frozenset((one.issuer, one.serial) for one in signers)
+            if tls.version() == "TLSv1.2":
+                self._intermediates[certificate.issuer] = known | certificate.intermediates
+        return certificate
+
     def is_revoked(self, certificate: Certificate) -> bool:
-        """Whether the CA has revoked a certificate that TLS has accepted."""
-        return (certificate.issuer, certificate.serial) in self._revoked
+        """Whether a certificate that TLS has accepted is revoked, or an intermediate CA above it."""
+        is_listed = (certificate.issuer, certificate.serial) in self._revoked
+        return is_listed or not certificate.intermediates.isdisjoint(self._revoked)
 
 
 def _stamp(files: Tls) -> Stamp:

@@ -152,8 +152,7 @@ class TlsSession:
         return REVOKED if self.is_revoked else self._fault
 
     def _read_certificate(self) -> None:
-        encoded = self._tls.getpeercert(binary_form=True)
         try:
-            self.certificate = Certificate(encoded) if encoded else None
+            self.certificate = self._credentials.shown(self._tls)
         except ValueError as error:
             self._fault = f"its certificate cannot be read ({error}); create one with `quorate cert`"

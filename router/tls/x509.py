@@ -46,7 +46,10 @@ class Element(NamedTuple):
 class Certificate:
     """A certificate in DER format."""
 
-    __slots__ = ("_common_names", "_extensions", "_validity", "is_for_servers", "issuer", "name", "serial")
+    __slots__ = (
+        "_common_names", "_extensions", "_validity", "intermediates", "is_for_servers", "issuer", "name",
+        "serial",
+    )
 
     def __init__(self, encoded: bytes) -> None:
         """Raises ValueError, with the reason."""
@@ -62,6 +65,8 @@ class Certificate:
         self.serial: Final = int.from_bytes(fields[0].content, "big", signed=True)
         self.issuer: Final = fields[2].whole
         """The name of the CA that has signed it, in DER format."""
+        self.intermediates: frozenset[tuple[bytes, int]] = frozenset()
+        """The issuer and the serial number of each CA between it and the root, if a handshake has told."""
         self._validity: Final = fields[3].content
         self._common_names: Final = _common_names(fields[4].content)
         self.name: Final = self._common_names[0] if self._common_names else ""

@@ -25,7 +25,6 @@ from starlette.routing import Route
 
 from quorate.router.addresses import numeric_address
 from quorate.router.links.network import host_of
-from quorate.router.tls.x509 import Certificate
 from quorate.shards.access.audit import Caller
 from quorate.shards.access.standing import Cause, Denial
 from quorate.shards.gate.connection_limits import ClientLimits
@@ -141,7 +140,7 @@ class HttpPort:
         """Handles a request, once the door knows the client's certificate."""
         if self._credentials is not None:
             try:
-                objection = self._door.certify(visit, Certificate(secured.getpeercert(binary_form=True)))
+                objection = self._door.certify(visit, self._credentials.shown(secured._ssl_object))
             except ValueError as error:
                 objection = f"your certificate cannot be read ({error}); create one with `quorate cert`"
             if objection:
