@@ -105,7 +105,7 @@ func (r *route) dial(ctx context.Context) (_ *grpc.ClientConn, _ context.Context
 	}
 	calls, bearer, transport := context.Background(), []byte(r.bearer), insecure.NewCredentials()
 	if r.bearer == "" && r.bearerFile != "" {
-		bearer, err = os.ReadFile(r.bearerFile)
+		bearer, err = readFile(r.bearerFile)
 	}
 	if err == nil && r.hasTLS {
 		transport, err = r.readTLS()
@@ -140,8 +140,10 @@ func (r *route) readTLS() (credentials.TransportCredentials, error) {
 		}
 	}
 	if file("cert")+file("key") != "" {
-		pair, err := tls.LoadX509KeyPair(file("cert"), cmp.Or(file("key"), file("cert")))
-		if err != nil {
+		cert, noCert := readFile(file("cert"))
+		key, noKey := readFile(cmp.Or(file("key"), file("cert")))
+		pair, err := tls.X509KeyPair(cert, key)
+		if err = cmp.Or(noCert, noKey, err); err != nil {
 			return nil, err
 		}
 		config.Certificates = []tls.Certificate{pair}
@@ -149,9 +151,20 @@ func (r *route) readTLS() (credentials.TransportCredentials, error) {
 	return credentials.NewTLS(config), nil
 }
 
+// readFile reads a token, PEM or DER. Windows begins a text with a byte order mark, and may use UTF-16.
+func readFile(name string) ([]byte, error) {
+	data, err := os.ReadFile(name)
+	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
+		if text, found := bytes.CutPrefix(data, []byte(mark)); found {
+			return bytes.ReplaceAll(text, []byte{0}, nil), err // What counts in the text is ASCII.
+		}
+	}
+	return data, err
+}
+
 // trust accepts what the CAs in a file have signed, unless a list in that file revokes it, however old.
 func trust(config *tls.Config, file string) error {
-	text, err := os.ReadFile(file)
+	text, err := readFile(file)
 	config.RootCAs = x509.NewCertPool()
 	if ca, notDER := x509.ParseCertificate(text); notDER == nil {
 		config.RootCAs.AddCert(ca)

@@ -12,7 +12,6 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.URLDecoder;
 import java.nio.file.FileSystemException;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -96,7 +95,7 @@ final class Endpoints {
         try {
             String address = child == null ? addresses.get(0) : child.address();
             String shown = secret != null || secretFile == null
-                ? secret : Files.readString(Path.of(secretFile)).strip();
+                ? secret : new String(Tls.read(secretFile), UTF_8).strip();
             boolean isUnix = address.startsWith("unix:");
             if (shown != null && !hasTls && !isUnix) checkPrivate(address);
             var builder = isUnix

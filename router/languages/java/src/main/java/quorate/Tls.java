@@ -33,6 +33,7 @@ import javax.net.ssl.TrustManagerFactory;
 /** Reads the files of TLS, and refuses certificates that a list in the CA's file revokes, however old. */
 final class Tls extends PKIXCertPathChecker {
     private static final int SEQUENCE = 0x30, OCTETS = 4, INTEGER = 2;
+    private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
     private final List<X509CRL> lists = new ArrayList<>();
 
@@ -52,7 +53,13 @@ final class Tls extends PKIXCertPathChecker {
         }
     }
 
-    private static byte[] read(String file) throws IOException { return Files.readAllBytes(Path.of(file)); }
+    /** Reads a token, PEM or DER. Windows begins a text with a byte order mark, and may use UTF-16. */
+    static byte[] read(String file) throws IOException {
+        byte[] data = Files.readAllBytes(Path.of(file));
+        var mark = BYTE_ORDER_MARK.matcher(new String(data, ISO_8859_1));
+        // What counts in the text is ASCII.
+        return mark.lookingAt() ? mark.replaceFirst("").replace("\0", "").getBytes(ISO_8859_1) : data;
+    }
 
     private static InputStream in(byte[] data) { return new ByteArrayInputStream(data); }
 
