@@ -186,13 +186,16 @@ def _load_ca(directory: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivate
         except OSError as error:
             raise Failure(f"cannot read {path}: {(error.strerror or str(error)).lower()}") from None
     try:
-        certificate = x509.load_pem_x509_certificate(contents[0])
+        certificates = x509.load_pem_x509_certificates(contents[0])
         key = serialization.load_pem_private_key(contents[1], password=None)
     except (TypeError, ValueError) as error:  # TypeError: the key has a password.
         raise Failure(f"the CA in {directory} cannot be used: {error}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise Failure(f"the CA in {directory} was created by another tool; sign certificates with that")
-    return certificate, key
+    for certificate in certificates:  # While the CA is being changed, the file has two.
+        if certificate.public_key() == key.public_key():
+            return certificate, key
+    raise Failure(f"ca.key in {directory} belongs to no certificate in ca.crt; copy both files of the CA")
 
 
 def _paths(directory: Path, name: str) -> tuple[Path, Path]:

@@ -111,7 +111,10 @@ def test_the_list_grows_and_other_cas_in_the_file_stay(
     create_client(other, "eve", 1)
     assert revoke(other, "eve") == 1
     mine = certs / "ca.crt"
-    mine.write_bytes(mine.read_bytes() + (other / "ca.crt").read_bytes())
+    mine.write_bytes((other / "ca.crt").read_bytes())
+    with pytest.raises(Failure, match="belongs to no certificate"):
+        revoke(certs, "alice")
+    mine.write_bytes(mine.read_bytes() + (certs / "ca-certificates-only.pem").read_bytes())
     assert [revoke(certs, name) for name in ("alice", "bob", "bob")] == [2, 3, 3]
     assert mine.read_bytes().count(b"BEGIN CERTIFICATE") == 2
     credentials = Credentials(files(certs, "n1"))
