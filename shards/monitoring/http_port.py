@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Awaitable, Callable, MutableMapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any, Final, cast
 
@@ -113,31 +114,34 @@ class HttpPort:
 
     @trio.lowlevel.enable_ki_protection
     async def _serve(self, accepted: trio.SocketStream) -> None:
-        try:
-            visit = self._door.enter(Caller(host_of(accepted)), lambda denial: accepted.socket.close())
-        except Denied:
-            accepted.socket.close()
-            return
         context = WorkerContext(None)
         # hypercorn would keep a connection that the client has closed until it has been idle for long enough.
         stream = LimitedStream(accepted, context.terminated.set)
+        try:
+            visit = self._door.enter(Caller(host_of(accepted)), lambda denial: stream.abort())
+        except Denied:
+            accepted.socket.close()
+            return
         self._open.add(stream)
         try:
             # Requests are contained by themselves. hypercorn raises all kinds of errors for malformed ones.
-            with Contained("a connection to the port for operators", misuse=Exception):
+            with Contained("a connection to the port for operators", misuse=Exception), stream.work:
                 secured: Any = stream
                 if self._credentials is not None:
                     tls = self._credentials.accepting
                     secured = trio.SSLStream(cast(Any, stream), tls, server_side=True, https_compatible=True)
-                app = ASGIWrapper(cast(Any, partial(self._handle, secured, visit)))
+                app = ASGIWrapper(cast(Any, partial(self._handle, stream, secured, visit)))
                 await TCPServer(app, self._config, context, ConnectionState({}), secured).run()
         finally:
             self._door.leave(visit)
             self._open.discard(stream)
             stream.socket.close()
 
-    async def _handle(self, secured: Any, visit: Visit, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _handle(
+        self, stream: LimitedStream, secured: Any, visit: Visit, scope: Scope, receive: Receive, send: Send
+    ) -> None:
         """Handles a request, once the door knows the client's certificate."""
+        send = partial(stream.answer, send)
         if self._credentials is not None:
             try:
                 objection = self._door.certify(visit, self._credentials.shown(secured._ssl_object))
@@ -199,6 +203,8 @@ class LimitedStream:
     def __init__(self, stream: trio.SocketStream, ended: Callable[[], Awaitable[None]]) -> None:
         """``ended`` is called when nothing more will arrive."""
         self.socket: Final = stream.socket
+        self.work: Final = trio.CancelScope()
+        """Around all that serves the connection. hypercorn's tasks for HTTP/2 do not end with it."""
         self._ended: Final = ended
         self._stream: Final = stream
         self._due_s = trio.current_time() + REQUEST_S
@@ -208,22 +214,36 @@ class LimitedStream:
 
     async def receive_some(self, bytes_max: int | None = None) -> bytes:
         """Returns no bytes at the end of the connection, or if the client has taken too long."""
-        with trio.CancelScope(deadline=self._due_s) as self._receiving:
+        with trio.CancelScope(deadline=self._due_s) as self._receiving, suppress(trio.BrokenResourceError):
             data = await self._stream.receive_some(bytes_max)
             if data:
                 if not self._is_asked:
                     self._is_asked = True
                     self._due_s = trio.current_time() + REQUEST_S
                 return bytes(data)
+        # A request that is under way may still finish.
+        self.work.deadline = min(self.work.deadline, trio.current_time() + REQUEST_S)
         await self._ended()
         return b""
+
+    def abort(self) -> None:
+        """Closes the connection, and ends its work."""
+        self.socket.close()
+        self.work.cancel()
+
+    async def answer(self, send: Send, message: MutableMapping[str, Any]) -> None:
+        """Sends a part of an answer. A client of HTTP/2 can hold that up while it reads all that comes."""
+        with trio.move_on_after(SEND_S) as limit:
+            await send(message)
+        if limit.cancelled_caught:
+            self.abort()
 
     async def send_all(self, data: bytes) -> None:
         """Raises ``trio.BrokenResourceError`` if the client does not read."""
         with trio.move_on_after(SEND_S) as limit:
             await self._stream.send_all(data)
         if limit.cancelled_caught:
-            self.socket.close()
+            self.abort()
             raise trio.BrokenResourceError("the client does not read")
         self._is_asked = False
         self._due_s = trio.current_time() + IDLE_S

@@ -14,6 +14,9 @@ from typing import Any, cast
 import pytest
 import trio
 import trio.lowlevel
+from h2.connection import H2Connection
+from h2.events import ResponseReceived
+from h2.settings import SettingCodes
 from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
@@ -175,6 +178,30 @@ async def test_clients_that_say_nothing_are_disconnected(monkeypatch: pytest.Mon
         with trio.fail_after(GUARD_S):
             async with await trio.open_tcp_stream("127.0.0.1", port) as stream:
                 assert await stream.receive_some() == b""
+
+
+@pytest.mark.parametrize("limit", ["SEND_S", "REQUEST_S"], ids=["it stays", "it leaves"])
+async def test_no_work_stays_for_a_client_of_http_2_that_takes_no_answer(
+    monkeypatch: pytest.MonkeyPatch, limit: str
+) -> None:
+    left, leave = trio.Event(), http_port.Door.leave
+    monkeypatch.setattr(http_port.Door, "leave", lambda door, visit: (leave(door, visit), left.set()))
+    monkeypatch.setattr(http_port, "SEND_S", 0.05 if limit == "SEND_S" else 10 * GUARD_S)
+    client = H2Connection()
+    client.initiate_connection()
+    client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 0})
+    request = {":method": "GET", ":scheme": "http", ":authority": "localhost", ":path": "/livez"}
+    client.send_headers(1, request.items(), end_stream=True)
+    async with served() as port, await trio.open_tcp_stream("127.0.0.1", port) as stream:
+        with trio.fail_after(GUARD_S):
+            await stream.send_all(client.data_to_send())
+            if limit == "REQUEST_S":
+                events: list[Any] = []
+                while not any(isinstance(event, ResponseReceived) for event in events):
+                    events = client.receive_data(await stream.receive_some())
+                monkeypatch.setattr(http_port, limit, 0.05)
+                await stream.aclose()
+            await left.wait()
 
 
 async def test_a_port_that_is_full_serves_new_connections_before_those_that_rest(
