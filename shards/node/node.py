@@ -321,7 +321,7 @@ async def _run(
                         nursery.start_soon(keep_running, "ending the work of refused callers", gate.run)
                         nursery.start_soon(
                             keep_running, "looking for a new administrator", take_tokens, config.data,
-                            running.cluster, gate.audit,
+                            running.cluster, gate,
                         )
                         if credentials is not None:
                             hosts = config.advertise[0], config.cluster[config.name][0]

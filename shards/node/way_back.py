@@ -15,8 +15,8 @@ import trio
 
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.codec import pack, unpack
-from quorate.shards.access.audit import Audit, Outcome
-from quorate.shards.gate.gate import ITSELF
+from quorate.shards.access.audit import Outcome
+from quorate.shards.gate.gate import ITSELF, Gate
 from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.process.logs import log
 from quorate.shards.system.access import ADMIN_ROLE, Token
@@ -24,7 +24,7 @@ from quorate.shards.system.records import token_record, user_record
 
 FILE: Final = "new-administrator"
 USER: Final = "recovery"
-"""The user to whom the token belongs."""
+"""The user to whom the token belongs, unless that name is taken by somebody who is no administrator."""
 LOOK_S: Final = 1.0
 
 
@@ -48,12 +48,12 @@ def is_taken(directory: Path) -> bool:
     return not is_left
 
 
-async def take_tokens(directory: Path, cluster: ClusterAccess, audit: Audit) -> None:
+async def take_tokens(directory: Path, cluster: ClusterAccess, gate: Gate) -> None:
     """Asks the cluster to accept the tokens that are left in the node's data directory, until cancelled."""
     file = directory / FILE
     while True:
         token = _read(file)
-        if token is not None and await _accepted(cluster, token, audit):
+        if token is not None and await _accepted(cluster, token, gate):
             file.unlink(missing_ok=True)
         await trio.sleep(LOOK_S)
 
@@ -74,15 +74,18 @@ def _read(file: Path) -> Token | None:
         return None
 
 
-async def _accepted(cluster: ClusterAccess, token: Token, audit: Audit) -> bool:
+async def _accepted(cluster: ClusterAccess, token: Token, gate: Gate) -> bool:
     """Whether nothing is left to do for the token. Without a leader, the node tries again."""
-    for record in (user_record(USER, [ADMIN_ROLE]), token_record(token)):
+    access = gate.access()
+    if USER in access.users and not access.is_administrator(USER):  # Its tokens must not gain rights.
+        token = token._replace(user=f"{USER}-{token.id}")
+    for record in (user_record(token.user, [ADMIN_ROLE]), token_record(token)):
         code = await cluster.log(record)
         if code == Code.CONDITION:
             log.error("the cluster has no users yet: run `quorate cluster upgrade`")
             return True
         if code != Code.OK:
             return False
-    log.warning("a token from this machine makes its owner an administrator", user=USER, token=token.id)
-    audit.note(ITSELF, "access-recover", f"token {token.id} of {USER}", Outcome.DONE)
+    log.warning("a token from this machine makes its owner an administrator", user=token.user, token=token.id)
+    gate.audit.note(ITSELF, "access-recover", f"token {token.id} of {token.user}", Outcome.DONE)
     return True

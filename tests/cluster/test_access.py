@@ -364,10 +364,14 @@ def test_one_who_is_locked_out_gets_back_in_on_a_nodes_machine(
     secured: Secured, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     data = next(tmp_path_factory.getbasetemp().glob("data*/**/store")).parent
+    secured.run("user", "set", "recovery", "reader")
+    secured.run("token", "create", "recovery", "--file", str(secured.folder / "namesake"))
     done = command("access", "recover", str(data), url=None)
     assert done.returncode == 0, done.stderr
     (secured.folder / "recovery").write_text(done.stdout)
     show = ("access", "show", "--token-file", str(secured.folder / "recovery"))
     wait_until(lambda: command(*show, url=secured.url).returncode == 0)
     assert "recovery" in secured.run("access", "show", user="recovery")
+    secured.run("user", "remove", "recovery", user="namesake", code=7)
+    secured.run("user", "remove", "recovery", user="recovery")
     assert "not the directory of a node" in command("access", "recover", str(secured.folder), url=None).stderr
