@@ -82,7 +82,7 @@ class Credentials:
         """Of files that could not be used."""
         self._is_told = False
         """Whether the caller knows that they cannot be used."""
-        self._revoked: Revoked = frozenset()
+        self.revoked: Revoked = frozenset()
         self._intermediates: Final[dict[bytes, Revoked]] = {}
         """By the name of a certificate's issuer. A resumed session of TLS 1.2 has forgotten its own."""
         self.dialling, self.accepting, self.accepting_clients, self.accepting_etcd = self._load()
@@ -97,7 +97,8 @@ class Credentials:
         if stamp == self._stamp or (stamp == self._faulty and self._is_told):
             return False
         try:
-            for path in (self.files.ca, self.files.cert, self.files.key):
+            self.revoked |= _load_revoked(self.files, waits=False)  # Even if the other files are refused.
+            for path in (self.files.cert, self.files.key):
                 if path is not None:
                     read_file(os.fspath(path))  # OpenSSL would wait for a pipe, and read a device for ever.
             contexts = self._load()
@@ -122,7 +123,7 @@ class Credentials:
             for_etcd.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_NO_TICKET
         if self._check is not None:
             self._check(self.files)
-        self._revoked = _load_revoked(self.files)
+        self.revoked = _load_revoked(self.files, waits=True)
         return dialling, accepting, for_clients, for_etcd
 
     def _for_clients(self) -> ssl.SSLContext:
@@ -151,8 +152,8 @@ class Credentials:
 
     def is_revoked(self, certificate: Certificate) -> bool:
         """Whether a certificate that TLS has accepted is revoked, or an intermediate CA above it."""
-        is_listed = (certificate.issuer, certificate.serial) in self._revoked
-        return is_listed or not certificate.intermediates.isdisjoint(self._revoked)
+        is_listed = (certificate.issuer, certificate.serial) in self.revoked
+        return is_listed or not certificate.intermediates.isdisjoint(self.revoked)
 
 
 def _stamp(files: Tls) -> Stamp:
@@ -198,11 +199,11 @@ def _load_authorities(context: ssl.SSLContext, path: str) -> None:
         raise CertificateError(f"{path} is damaged ({reason_of(error)}); copy the CA's file again") from error
 
 
-def _load_revoked(files: Tls) -> Revoked:
+def _load_revoked(files: Tls, *, waits: bool) -> Revoked:
     if files.ca is None:
         return frozenset()
     path = os.fspath(files.ca)
-    content = read_file(path, waits=True)
+    content = read_file(path, waits=waits)
     try:
         return read_revoked(content)
     except ValueError as error:

@@ -108,6 +108,17 @@ async def keep_audit(audit: AuditFile) -> None:
         audit.tick()
 
 
+def _refresh(credentials: Credentials, ports: Sequence[Gate | Mux]) -> bool:
+    """A revocation counts even if the node's own new certificate is refused."""
+    before = credentials.revoked
+    try:
+        return credentials.refresh()
+    finally:
+        if credentials.revoked is not before:
+            for port in ports:
+                port.drop_revoked()
+
+
 async def follow_files(
     credentials: Credentials, hosts: Sequence[str], ports: Sequence[Gate | Mux], news: CertificateNews
 ) -> None:
@@ -123,11 +134,9 @@ async def follow_files(
 
     while True:
         try:
-            is_new = credentials.refresh()
+            is_new = _refresh(credentials, ports)
             if is_new:
                 log.info("certificates reloaded")
-                for port in ports:
-                    port.drop_revoked()
             if is_new or objection:  # The former files may have returned.
                 remind_at, objection = trio.current_time(), ""
             if trio.current_time() >= remind_at:

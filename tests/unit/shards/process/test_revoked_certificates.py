@@ -42,7 +42,8 @@ def configured(certs: Path, address: str) -> quorate.ReplicaConfig:
 
 
 @pytest.mark.cluster
-def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path) -> None:
+@pytest.mark.parametrize("damaged", ["nothing", "n1.key"])
+def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path, damaged: str) -> None:
     address = f"127.0.0.1:{free_port(1)}"
     with quorate.blocking.Replica(configured(certs, address)) as replica:
         replica.ready(timeout=GUARD_S)
@@ -52,6 +53,7 @@ def test_a_running_node_cuts_off_and_refuses_a_revoked_client(certs: Path) -> No
             cut_off = pytest.raises(quorate.PermissionDenied, match="certificate was revoked; create a new")
             events = bob.map("m").watch(timeout=GUARD_S)
             with cut_off, events:
+                (certs / damaged).write_text("no key")
                 assert app.run(["cert", "revoke", "bob", "--dir", str(certs)]) == 0
                 next(events)
             assert alice.map("m").get("x") == 1
