@@ -117,9 +117,14 @@ class Port:
             finally:
                 self._nursery = None
                 for link in list(self._open):
-                    link.connection.leave()
-                    link.push()
+                    with self._contained(link):
+                        link.connection.leave()
+                        link.push()
                     self._close(link)
+
+    def _contained(self, link: Link) -> Contained:
+        """For work on a link in a task of the whole port. To send may be to read the link's next request."""
+        return Contained("sending to a client", lambda: self._close(link))
 
     async def _end_unused(self) -> NoReturn:
         """Closes connections and calls that only take room."""
@@ -130,7 +135,8 @@ class Port:
             for link, client in list(self._open.items()):
                 client.denials.clear()
                 if is_crowded and link.seen_s <= idle_since_s and not link.is_used:
-                    link.leave()
+                    with self._contained(link):
+                        link.leave()
                 elif not self._dialect.has_silent_streams:
                     self._end_silent_calls(client)
 
@@ -149,7 +155,8 @@ class Port:
         for up to ``LEAVE_S``. Streams end at once, so that clients go on with them at another node."""
         self._left = trio.Event()
         for link in list(self._open):
-            link.leave()
+            with self._contained(link):
+                link.leave()
         if self._open:
             with trio.move_on_after(LEAVE_S):
                 await self._left.wait()
@@ -254,7 +261,8 @@ class Port:
         while True:
             ready, self._ready = self._ready, []
             for link in ready:
-                link.push()
+                with self._contained(link):
+                    link.push()
             if self._ready:
                 await trio.lowlevel.checkpoint()
             else:

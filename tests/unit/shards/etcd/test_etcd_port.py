@@ -63,6 +63,19 @@ async def test_an_error_in_one_call_ends_only_that_call() -> None:
         await dialed.until(lambda: dialed.client.replies[chat].messages)
 
 
+async def test_an_error_while_sending_ends_only_that_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with serving() as stage:
+        dialed = await stage.dial()
+        await dialed.call("echo", b"")
+        [link] = stage.port._open
+        with monkeypatch.context() as patch, capture_logs() as logs:
+            patch.setattr(type(link), "push", lambda link: 1 / 0)
+            stage.port.send_soon(link)
+            await dialed.until_closed()
+        assert [line["log_level"] for line in logs] == ["error"]
+        assert (await (await stage.dial()).call("echo", b"still here")).status == Status.OK
+
+
 async def test_a_call_ends_when_its_client_gives_up() -> None:
     """By its time limit, by cancelling the call, or by closing the connection."""
     async with serving() as stage:
