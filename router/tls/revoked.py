@@ -27,7 +27,7 @@ def read_revoked(content: bytes) -> Revoked:
         for encoded in lists:
             revoked = x509.load_der_x509_crl(encoded)
             if not any(_has_signed(authority, revoked) for authority in authorities):
-                raise ValueError("a list of revoked certificates is from another CA")
+                raise ValueError("a list of revoked certificates is from another CA, which the file lacks")
             issuer = issuer_of_list(encoded)
             found.update((issuer, int(one.serial_number)) for one in revoked)
     except ValueError:

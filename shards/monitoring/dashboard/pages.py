@@ -121,7 +121,7 @@ class Pages:
     async def _admit(self, request: Request, *, changes: bool = False) -> Caller | Response:
         """Who asks, or the refusal of a request that is not permitted or comes from another site's page."""
         origin, site = request.headers.get("origin"), request.headers.get("sec-fetch-site")
-        own = f"{request.url.scheme}://{request.headers['host']}"
+        own = f"{request.url.scheme}://{request.headers.get('host', '')}"
         if (origin is not None and origin.lower() != own.lower()) or (changes and origin is None):
             return _json({"error": "only the dashboard's own page may ask this"}, 403)
         if site is not None and site not in ("same-origin", "none"):
@@ -165,7 +165,8 @@ async def _answer(ask: Ask, arguments: dict[str, Any]) -> Response:
 
 
 def _json(value: Any, status: int = 200) -> Response:
-    return Response(msgspec.json.encode(value), status, HEADERS, "application/json")
+    headers = {**HEADERS, "www-authenticate": "Bearer"} if status == 401 else HEADERS
+    return Response(msgspec.json.encode(value), status, headers, "application/json")
 
 
 _UNKNOWN: Final = _json({"error": "there is no such question"}, 404)
