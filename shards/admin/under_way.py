@@ -12,6 +12,7 @@ from typing import Any, Final
 from quorate.primitives.errors import Code, ProtocolError, TooLarge
 from quorate.primitives.wire.codec import encode_value, pack, unpack
 from quorate.primitives.wire.ids import GroupId, NodeId
+from quorate.primitives.wire.limits import ENVELOPE_BYTES_MAX
 from quorate.primitives.wire.records import decode_answer
 from quorate.router.wire.frames import FrameKind, encode_control
 from quorate.shards.admin.audited_requests import READING
@@ -29,6 +30,10 @@ TEXT_CHARS_MAX: Final = 1000
 REFUSED: Final = "this node does not lead the group"
 UNANSWERED: Final = "the group's leader did not answer"
 UNKNOWN: Final = "the group's leader did not answer in time; the change may or may not have taken effect"
+PIECE_BYTES: Final = ENVELOPE_BYTES_MAX - 32
+"""A larger answer goes to another node in pieces, under the negative of its request's number. The reply
+``IN_PIECES`` follows, with the answer's size. An older node ignores the pieces, and passes on that error."""
+IN_PIECES: Final = "the answer is too large for a node of an older release; ask the group's leader"
 _ITSELF: Final = -1
 """The connection of requests by this node itself."""
 
@@ -47,7 +52,7 @@ class Refused(Exception):
 class Waiting:
     """A request that waits."""
 
-    __slots__ = ("asked", "changes", "deadline_ms", "origin", "section", "untried", "value")
+    __slots__ = ("asked", "changes", "deadline_ms", "origin", "pieces", "section", "untried", "value")
 
     def __init__(
         self, origin: Origin, deadline_ms: int, value: bytes, changes: int,
@@ -56,6 +61,8 @@ class Waiting:
         self.origin: Final = origin
         """Where the reply goes."""
         self.deadline_ms: Final = deadline_ms
+        self.pieces: Final[list[bytes]] = []
+        """Of a large answer from another node."""
         self.value: Final = value
         """The reply once the record is applied; empty for true."""
         self.changes: Final = changes
@@ -177,18 +184,32 @@ class UnderWay:
         if [type(item) for item in reply] != [int, int, str, bytes]:
             raise ProtocolError("a malformed ADMIN_REPLY section")
         number, code, text, value = reply
-        waiting = self._waiting.get(number)
-        if waiting is not None and waiting.untried and (code, text) == (Code.UNAVAILABLE, REFUSED):
+        waiting = self._waiting.get(abs(number))
+        if waiting is None:
+            return
+        if number < 0:
+            waiting.pieces.append(value)
+        elif waiting.untried and (code, text) == (Code.UNAVAILABLE, REFUSED):
             self._send_to_peer(waiting.untried.pop(0), Priority.LOG, waiting.section)
-        elif waiting is not None:
+        elif (code, text) == (Code.TOO_LARGE, IN_PIECES):
+            whole = b"".join(waiting.pieces)
+            if value == pack([len(whole)]):  # Else a piece was lost, and the request's time will run out.
+                del self._waiting[number]
+                self._send(waiting.origin, Code.OK, "", whole)
+        else:
             del self._waiting[number]
             self._send(waiting.origin, code, text[:TEXT_CHARS_MAX], value)
 
     def _send(self, origin: Origin, code: int, text: str, value: bytes) -> None:
         node, connection, request = origin
         if node != self._node:
-            reply = pack([request, code, text, value])
-            self._send_to_peer(node, Priority.LOG, section(SectionKind.ADMIN_REPLY, reply))
+            replies = [[request, code, text, value]]
+            if len(value) > PIECE_BYTES:
+                starts = range(0, len(value), PIECE_BYTES)
+                replies = [[-request, code, "", value[at : at + PIECE_BYTES]] for at in starts]
+                replies.append([request, Code.TOO_LARGE, IN_PIECES, pack([len(value)])])
+            for reply in replies:
+                self._send_to_peer(node, Priority.LOG, section(SectionKind.ADMIN_REPLY, pack(reply)))
         elif connection == _ITSELF:
             self._own.pop(request)(code, value)
         else:

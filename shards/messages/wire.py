@@ -70,7 +70,7 @@ class SectionKind:
     """An administrator's request, forwarded to the node that leads its group: [number, operation, group,
     arguments…]."""
     ADMIN_REPLY: Final = 19
-    """The reply to an ADMIN: [number, code, text, encoded value]."""
+    """The reply to an ADMIN: [number, code, text, encoded value]. A large value comes in pieces."""
     REPORT_ASK: Final = 20
     """The leader of group 0 asks for a REPORT. Only in clusters of level 2, like the reply."""
     REPORT: Final = 21
