@@ -30,6 +30,7 @@ TOKEN_FILE: Final = "QUORATE_TOKEN_FILE"
 PLAINTEXT: Final = "QUORATE_PLAINTEXT_TOKEN"
 """The one that permits sending a token without TLS to another computer."""
 TOKEN_BYTES_MAX: Final = 200
+_BEARER: Final = b"bearer "
 HEAD: Final = "quorate"
 _MARK: Final = b"sha"
 _MARKED_SALT: Final = re.compile(r"\$c2hh[A-Za-z0-9+/]{40}\$")
@@ -162,3 +163,10 @@ def find_token(
     if allows_plaintext is None:
         allows_plaintext = os.environ.get(PLAINTEXT, "") not in ("", "0")
     return TokenSource(found, has_tls=has_tls, allows_plaintext=allows_plaintext)
+
+
+def token_in(given: bytes) -> str:
+    """The token in the value of a header, which may begin with the scheme ``Bearer``."""
+    if given[: len(_BEARER)].lower() == _BEARER:  # RFC 9110, 11.1: a scheme is case-insensitive.
+        given = given[len(_BEARER) :].lstrip(b" ")
+    return given.decode("latin-1")

@@ -6,6 +6,7 @@ import math
 from typing import Final
 
 from quorate.router.grpc.headers import Field
+from quorate.router.tokens import token_in
 
 _PSEUDO: Final[dict[bytes, int]] = {b":method": 1, b":scheme": 2, b":path": 4, b":authority": 8}
 _NEEDED: Final = 7
@@ -16,7 +17,6 @@ _OF_CONNECTIONS: Final = frozenset({
 _UNITS: Final[dict[bytes, float]] = {b"H": 3600, b"M": 60, b"S": 1, b"m": 1e-3, b"u": 1e-6, b"n": 1e-9}
 _DIGITS_MAX: Final = 8
 _GRPC: Final = b"application/grpc"
-_BEARER: Final = b"bearer "
 PLAIN_PREFIX: Final = b"grpc-metadata-"
 """What the names of metadata begin with in a plain request of HTTP."""
 
@@ -79,13 +79,6 @@ def read_metadata(headers: list[Field], prefix: bytes) -> tuple[str, bool]:
             elif key == b"hasleader":
                 needs_leader = value == b"true"
     return token_in(token or authorization), needs_leader
-
-
-def token_in(given: bytes) -> str:
-    """The token in the value of a header, which may begin with the scheme ``Bearer``."""
-    if given[: len(_BEARER)].lower() == _BEARER:  # RFC 9110, 11.1: a scheme is case-insensitive.
-        given = given[len(_BEARER) :].lstrip(b" ")
-    return given.decode("latin-1")
 
 
 def _check(headers: list[Field]) -> bytes:

@@ -34,7 +34,10 @@ async def test_new_clients_get_a_longer_session_timeout_and_running_ones_only_mo
             assert await command() == (0, usual)
             assert await registered_ms(early, "first") == {30_000}
             raised = "election timeout 10s, heartbeat 100ms, shortest session timeout 40s"
-            assert await command("--election", "10s") == await command() == (0, raised)
+            code, printed = await command("--election", "10s")
+            answer, notice = printed.splitlines()
+            assert (code, answer) == await command() == (0, raised)
+            assert "restart those with less than 40s" in notice
             assert (await command("--heartbeat", "3s"))[0] == 1
 
             await early.shard_map()

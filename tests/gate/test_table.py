@@ -36,6 +36,7 @@ def test_make_test_has_a_cell_of_each_rule_and_of_each_column():
     assert {cell.column for cell in quick} == COLUMNS.keys()
 
 
+@pytest.mark.interpreted  # Compiled classes lack the text of their annotations.
 def test_each_address_of_a_node_has_a_column_or_a_reason():
     addresses = {field.name for field in dataclasses.fields(NodeConfig) if "Address" in field.type}
     assert addresses - LISTENERS == NO_COLUMN.keys()

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from starlette.requests import Request
 
 from quorate.router.addresses import numeric_address
-from quorate.router.grpc.requests import token_in
+from quorate.router.tokens import token_in
 from quorate.shards.access.audit import Caller
 from quorate.shards.access.standing import Cause, Denial
 from quorate.shards.gate.door import Door, Visit

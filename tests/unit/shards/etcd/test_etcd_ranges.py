@@ -154,7 +154,7 @@ async def test_a_negative_revision_cannot_be_compacted_and_has_no_keys_to_hash(p
     with pytest.raises(Failure, match=Refusal.COMPACTED):
         await keys.compact(port.space, request("Compaction", revision=-1))
     view: Any = type("View", (), {"leader": lambda _: 1})()
-    cluster = Cluster(view, "", view, view, is_secured=False)
+    cluster = Cluster(view, "", view, view)
     before = await cluster.hash_of_keys(port.space, request("HashKV", revision=-1))
     await port.fill(1)
     assert await cluster.hash_of_keys(port.space, request("HashKV", revision=-5)) == before
