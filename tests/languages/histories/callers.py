@@ -59,7 +59,7 @@ class Episode:
         self.name = name
         self.numbers = count(1)
         self.keeps = False
-        """Whether the first program keeps its grants until it loses them."""
+        """Whether the first program keeps one grant of each type until it loses it."""
         self.is_over = threading.Event()
         self.written = {type: set() for type in WATCHED}
         self._events = []
@@ -190,6 +190,7 @@ class Caller:
         """A promise counts from before the program was asked, so delays make it shorter and never wrong."""
         op, args = self.choose(GRANTS[self.type])
         valid_us, until_us = now_us(), 0
+        may_keep = self.is_first and not self.has_kept  # A second kept grant would block the rival for ever.
         grant = self.record(op, args, lambda: self.acquire(op, args), lambda grant: grant.token)
         if grant in (None, FAILED):
             return
@@ -198,7 +199,7 @@ class Caller:
                 self.successes += not until_us
                 valid_us, until_us = asked_us, max(until_us, asked_us + left_ns // 1000)
                 time.sleep(0.05)
-                if not (self.is_first and self.episode.keeps):
+                if not (may_keep and self.episode.keeps):
                     end = "resign" if op == "campaign" else "release"
                     if self.record(end, [grant.token], lambda end=end: grant(end)) is True:
                         return
