@@ -104,7 +104,7 @@ def locked(directory: Path) -> Iterator[None]:
         lock = DirectoryLock(directory / "lock")
     except AlreadyLocked as error:
         holder = "another process" if error.holder is None else f"process {error.holder}"
-        raise Failure(f"{directory} is in use by {holder}, which saves a backup") from None
+        raise Failure(f"{directory} is in use by {holder}, which is a backup or a node") from None
     try:
         _give_to_owner(directory, [directory / "lock"])
         yield

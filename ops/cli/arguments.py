@@ -111,6 +111,12 @@ def _target(text: str) -> Path:
     return Path(text)
 
 
+def _destination(text: str) -> Path:
+    if text.endswith("/") and not Path(text).is_dir():  # Path drops the slash, and a file would be written.
+        raise ValueError(f"there is no directory {text}; create it, or name a file")
+    return _target(text)
+
+
 def _file(text: str) -> Path:
     if not text:
         raise ValueError("an empty name is no file; name one, or leave the option out for the default")
@@ -141,6 +147,8 @@ Directory = Annotated[Path, Parameter(metavar="DIR", read=_target)]
 """An empty name, as of an unset shell variable, is a mistake, and not the current directory."""
 Target = Annotated[Path, Parameter(metavar="DIR|FILE", read=_target)]
 """The same for a directory or a file."""
+Destination = Annotated[Path, Parameter(metavar="DIR|FILE", read=_destination)]
+"""A directory that exists, or a file to write."""
 GivenFile = Annotated[Path, read_by(_file, "FILE")]
 """A file that decides who connects, and to whom: an empty name is a mistake."""
 GivenFileName = Annotated[str, read_by(lambda text: str(_file(text)), "FILE")]

@@ -80,6 +80,11 @@ def test_a_backup_without_a_name_is_not_in_the_current_directory(
     assert "an empty name is no file or directory; name one, as . for the current" in capsys.readouterr().err
 
 
+def test_a_backup_for_a_missing_directory_is_not_saved_as_a_file(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["snapshot", "save", "missing/"]) == 2
+    assert "there is no directory missing/; create it" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize(("start", "prefix"), [("", None), (b"", None), (None, ""), (None, b"")])
 def test_a_program_cannot_remove_everything_by_an_empty_value(
     start: str | bytes | None, prefix: str | bytes | None

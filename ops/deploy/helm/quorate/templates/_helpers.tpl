@@ -88,6 +88,11 @@ seccompProfile: {type: RuntimeDefault}
 {{- if and (.Values.restore).claimName (ne (int .Values.replicas) 1) }}
 {{- fail "restore.claimName needs replicas=1: one node restores the backup, and others join it when you scale up" }}
 {{- end }}
+{{- $copies := int ((.Values.settings).replicas | default 1) }}
+{{- $founders := int (include "quorate.founders" .) }}
+{{- if and .Release.IsInstall (not (.Values.restore).claimName) (gt $copies $founders) }}
+{{- fail (printf "settings.replicas=%d: %d pods found the cluster, and a group begins with at most that many copies: leave it out, or restore a backup with restore.claimName" $copies $founders) }}
+{{- end }}
 {{- end }}
 
 {{/* The ports of the optional APIs that are on, by the names of their settings. */}}
