@@ -120,7 +120,10 @@ class Schedule:
             return  # Perhaps another node leads by now.
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._until_replaced, nursery.cancel_scope)
-            saved, error = await self._run_command()
+            async with trio.open_nursery() as saving:
+                saving.start_soon(self._note_overdue, dict(outcome))
+                saved, error = await self._run_command()
+                saving.cancel_scope.cancel()
             outcome.update(saved, error=error, ended=time.time())
             took_s = round(outcome["ended"] - outcome["began"], 1)
             if error is None:
@@ -128,11 +131,22 @@ class Schedule:
                 log.info("saved a backup", path=outcome["path"], bytes=outcome["bytes"], seconds=took_s)
             else:
                 log.error(f"the scheduled backup failed after {took_s} s: {error}")
-            while True:
-                if await self._node.log(setting_record(Setting.BACKUP, outcome)) == Code.OK:
-                    break
-                await trio.sleep(_PAUSE_S)  # Group 0 elects a leader.
+            await self._note(outcome)
             nursery.cancel_scope.cancel()
+
+    async def _note(self, outcome: dict[str, Any]) -> None:
+        while await self._node.log(setting_record(Setting.BACKUP, outcome)) != Code.OK:  # noqa: ASYNC110
+            await trio.sleep(_PAUSE_S)  # Group 0 elects a leader.
+
+    async def _note_overdue(self, begun: dict[str, Any]) -> None:
+        """Raises the alarm once the backup holds up the next one. It goes on, since it may only be slow."""
+        await trio.sleep(self._plan.every_s)
+        error = (
+            f"it has not ended within its interval of {self._plan.every_s:.0f} s; check that "
+            f"{self._plan.directory} answers, and restart {self._name} or choose a longer interval"
+        )
+        log.error(f"the scheduled backup is overdue: {error}")
+        await self._note({**begun, "error": error})
 
     async def _until_replaced(self, scope: trio.CancelScope) -> None:
         """Cancels the backup if another node has begun one, because that node took this one for lost."""

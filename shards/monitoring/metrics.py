@@ -563,7 +563,8 @@ FAMILIES: Final = (
         _last_backup,
     ),
     Family(
-        "backup_failing", "gauge", (), "Whether the last scheduled backup failed; 0 without a schedule.",
+        "backup_failing", "gauge", (),
+        "Whether the last scheduled backup failed or is overdue; 0 without a schedule.",
         _backup_failing,
     ),
 )

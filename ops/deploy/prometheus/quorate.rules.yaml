@@ -120,7 +120,7 @@ groups:
         expr: max(quorate_backup_failing) > 0
         labels: {severity: warning}
         annotations:
-          summary: "the last scheduled backup failed"
+          summary: "the last scheduled backup failed or is overdue"
           runbook: docs/runbook.md#quoratebackupfailing
       - alert: QuorateMachineStopped
         expr: quorate_stopped_machines > 0

@@ -221,7 +221,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning}
             exp_annotations:
-              summary: "the last scheduled backup failed"
+              summary: "the last scheduled backup failed or is overdue"
               runbook: docs/runbook.md#quoratebackupfailing
   - interval: 1m
     input_series:

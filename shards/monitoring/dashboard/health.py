@@ -422,9 +422,10 @@ def _about_settings(settings: Mapping[str, Any], members: str) -> list[Reason]:
     if backup and backup["error"] is not None:
         saved = backup["saved"]
         why = backup["error"].removeprefix("quorate: ")
+        what = "is overdue" if backup["ended"] is None else "failed"
         found.append(Reason(
-            "warning", f"The last backup failed on {backup['node']}: {why}.",
-            "No backup has succeeded yet." if saved is None else
+            "warning", f"The last backup {what} on {backup['node']}: {why}.",
+            "No backup is known to have succeeded." if saved is None else
             f"The last successful backup was at {time.strftime('%Y-%m-%d %H:%M', time.gmtime(saved))} UTC.",
         ))
     for namespace, kinds in settings.get("full", {}).items():

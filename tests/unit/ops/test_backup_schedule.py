@@ -23,6 +23,7 @@ from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import Code
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.primitives.wire.records import Internal, decode_record
+from quorate.router.tls.certificates import Tls
 from quorate.shards.process.cluster_access import ClusterAccess
 from quorate.shards.system.state import Setting
 from quorate.testing import Node
@@ -138,6 +139,23 @@ async def test_a_backup_whose_process_cannot_start_is_noted_as_failed(
             await leader.ended.wait()
         nursery.cancel_scope.cancel()
     assert "cannot start another process: no such file" in leader.settings[Setting.BACKUP]["error"]
+
+
+@pytest.mark.cluster
+async def test_a_backup_that_holds_up_the_next_one_is_noted_as_overdue(tmp_path: Path) -> None:
+    """The backup opens a pipe that nobody writes to, as if a file server did not answer."""
+    os.mkfifo(tmp_path / "ca")
+    leader = Leader()
+    schedule = Schedule(Plan(tmp_path, every_s=0.1), "n1", "127.0.0.1:1", leader, Tls(tmp_path / "ca"))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(schedule.run)
+        with trio.fail_after(GUARD_S):
+            while not leader.settings.get(Setting.BACKUP, {}).get("error"):  # noqa: ASYNC110
+                await trio.sleep(0.05)
+        nursery.cancel_scope.cancel()
+    noted = leader.settings[Setting.BACKUP]
+    assert "has not ended within its interval" in noted["error"]
+    assert not is_due(PLAN, noted, noted["began"] + 1e6, "n2", {"n1"})
 
 
 def test_a_time_from_a_wrong_clock_does_not_suspend_the_backups() -> None:

@@ -224,7 +224,8 @@ def test_warnings_of_a_node_are_passed_on() -> None:
 
 
 def test_a_failed_backup_needs_attention() -> None:
-    backup = {"node": "n2", "error": "quorate: cannot save /b: no space left on device", "saved": 1e9}
+    error = "quorate: cannot save /b: no space left on device"
+    backup = {"node": "n2", "error": error, "saved": 1e9, "ended": 2e9}
     [(weight, text)] = shown(reasons("n1", [NODE], [], [], None, 0, {"backup": backup}))
     assert weight == "warning"
     assert "failed on n2: cannot save /b: no space left on device. " in text
@@ -233,7 +234,7 @@ def test_a_failed_backup_needs_attention() -> None:
 
 
 def test_an_old_failure_does_not_count_once_no_node_saves_backups() -> None:
-    backup = {"node": "n1", "error": "no space left on device", "saved": None}
+    backup = {"node": "n1", "error": "no space left on device", "saved": None, "ended": 2e9}
     one = answer((0, "leader", 1))
     one["status"]["backup"] = backup
     for is_scheduled in (True, False):
