@@ -52,6 +52,13 @@ class ClientClosed(Unavailable):
     retry = Retry.NEVER
 
 
+class ClusterMismatch(Unavailable):
+    """The client's addresses now belong to another cluster, as after `quorate dev` started again with new
+    data. What the client knew and held is not there. Open another client to use that cluster."""
+
+    retry = Retry.NEVER
+
+
 class OutcomeUnknown(QuorateError):
     """The call may have taken effect: its answer was lost with the connection or the session's lease."""
 
@@ -243,7 +250,7 @@ ERRORS: Final[dict[int, type[QuorateError]]] = {
 
 
 publish(
-    BadPosition, ClientClosed, CommandRefused, Compacted, ConfigMismatch, Deleted, DiskFull, OutcomeUnknown,
-    OverflowRefused, Overloaded, PermissionDenied, ProtocolError, QuorateError, QuotaExceeded, Retry,
-    SessionClosing, SessionLost, TooLarge, TypeMismatch, Unavailable, UpgradeNeeded, WatchOverflow,
+    BadPosition, ClientClosed, ClusterMismatch, CommandRefused, Compacted, ConfigMismatch, Deleted, DiskFull,
+    OutcomeUnknown, OverflowRefused, Overloaded, PermissionDenied, ProtocolError, QuorateError, QuotaExceeded,
+    Retry, SessionClosing, SessionLost, TooLarge, TypeMismatch, Unavailable, UpgradeNeeded, WatchOverflow,
 )

@@ -32,10 +32,10 @@ __version__: Final = "0.1.0"
 _ELSEWHERE: Final = {
     "quorate.ops.nodes.replica": ("Replica", "ReplicaConfig"),
     "quorate.primitives.errors": (
-        "BadPosition", "ClientClosed", "CommandRefused", "Compacted", "ConfigMismatch", "Deleted", "DiskFull",
-        "OutcomeUnknown", "OverflowRefused", "Overloaded", "PermissionDenied", "ProtocolError",
-        "QuorateError", "QuotaExceeded", "Retry", "SessionClosing", "SessionLost", "TooLarge", "TypeMismatch",
-        "Unavailable", "UpgradeNeeded", "WatchOverflow",
+        "BadPosition", "ClientClosed", "ClusterMismatch", "CommandRefused", "Compacted", "ConfigMismatch",
+        "Deleted", "DiskFull", "OutcomeUnknown", "OverflowRefused", "Overloaded", "PermissionDenied",
+        "ProtocolError", "QuorateError", "QuotaExceeded", "Retry", "SessionClosing", "SessionLost",
+        "TooLarge", "TypeMismatch", "Unavailable", "UpgradeNeeded", "WatchOverflow",
     ),
     "quorate.primitives.handles.handle": ("LINEARIZABLE", "SEQUENTIAL", "Causal", "ReadLevel", "Stale"),
     "quorate.primitives.handles.holding": ("Holder",),

@@ -4,6 +4,7 @@ from quorate.ops.nodes.replica import Replica as Replica
 from quorate.ops.nodes.replica import ReplicaConfig as ReplicaConfig
 from quorate.primitives.errors import BadPosition as BadPosition
 from quorate.primitives.errors import ClientClosed as ClientClosed
+from quorate.primitives.errors import ClusterMismatch as ClusterMismatch
 from quorate.primitives.errors import CommandRefused as CommandRefused
 from quorate.primitives.errors import Compacted as Compacted
 from quorate.primitives.errors import ConfigMismatch as ConfigMismatch

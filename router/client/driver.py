@@ -310,11 +310,12 @@ class ClientDriver(ABC):
             self._handle_rare_events(out)
         return min(out.wake_ms, holds.tick_ms)
 
-    def _fail_all(self, denial: PermissionDenied) -> None:
+    def _fail_all(self, denial: QuorateError) -> None:
         """Fails everything that waits, because the cluster does not serve this client. A command that was
         sent may have taken effect."""
         core, now_ms = self.core, self.clock()
         core.denied = None
+        kind = PermissionDenied if isinstance(denial, PermissionDenied) else type(denial)
         waiting = dict(self._waiting)
         self._waiting.clear()
         for call, task in waiting.items():
@@ -322,7 +323,7 @@ class ClientDriver(ABC):
                 sent = call.kind == CallKind.COMMAND and call.sends > 0 and not call.deferred
                 text = f"{denial}; whether the call took effect is unknown"
                 core.cancel(now_ms, call)
-                call.finish(None, OutcomeUnknown(text) if sent else PermissionDenied(str(denial)))
+                call.finish(None, OutcomeUnknown(text) if sent else kind(str(denial)))
             self._tell(task, call)
         core.watches.fail_all(now_ms, denial)
         self.wake()

@@ -62,6 +62,7 @@ class ClusterUpdates:
             self._cluster_id = welcome.cluster_id
         elif self._cluster_id != welcome.cluster_id:
             if self._connections.routes.nodes or not is_successor(welcome.cluster_id, self._cluster_id):
+                link.is_foreign = True
                 raise ProtocolError("it belongs to another cluster")
             self._succeeded(now_ms, welcome.cluster_id)
         if welcome.boot_id not in self._boot_ids:

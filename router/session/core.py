@@ -103,7 +103,7 @@ class SessionCore:
         self._context: Final = SessionContext(session_id, settings, random)
         self._connections: Final = Connections(addresses, random, name, settings, token)
         self._denials: Final = Denials(identity)
-        self.denied: PermissionDenied | None = None
+        self.denied: QuorateError | None = None
         """Why the cluster does not serve this client. The driver then fails all calls, and clears it."""
         self._reads: Final = ReplicaReads(self._context, self._connections)
         self._dispatcher: Final = Dispatcher(self._context, self._reads)
@@ -368,6 +368,7 @@ class SessionCore:
         if fatal_error is not None:
             self._dispatcher.resolver.give_up(fatal_error)
             self.node_requests.give_up(fatal_error)
+        self.denied = self.denied or self._routes.mismatch
 
     # --- Received frames ----------------------------------------------------------------------------
 

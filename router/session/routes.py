@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from quorate.primitives.errors import PermissionDenied, ProtocolError, QuorateError
+from quorate.primitives.errors import ClusterMismatch, PermissionDenied, ProtocolError, QuorateError
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.router.session.calls import Call
 from quorate.router.session.settings import Backoff, Random, SessionSettings
@@ -38,8 +38,9 @@ class NodeLink:
 
     __slots__ = (
         "address", "awaited", "before_map", "connection", "delivered_bytes", "download_ms", "has_no_room",
-        "heard_ms", "inflight_bytes", "is_denied", "is_refused", "is_silent", "is_up", "leaving", "maps_due",
-        "node_id", "probed", "probed_ms", "prompt", "protocol", "reason", "requests", "streams", "uploads",
+        "heard_ms", "inflight_bytes", "is_denied", "is_foreign", "is_refused", "is_silent", "is_up",
+        "leaving", "maps_due", "node_id", "probed", "probed_ms", "prompt", "protocol", "reason", "requests",
+        "streams", "uploads",
     )
 
     def __init__(self, connection: int, address: str, now_ms: int) -> None:
@@ -55,6 +56,8 @@ class NodeLink:
         """Why the connection failed, in plain words, once that is known."""
         self.is_denied = False
         """Whether the node denied access."""
+        self.is_foreign = False
+        """Whether the node belongs to another cluster than the first one that the client reached."""
         self.is_refused = False
         """Whether the failure was an answer, such as a refused connection or an unknown host name, so that
         the next try will most likely fail the same way. Silence is no answer, nor is a node that is starting.
@@ -164,7 +167,8 @@ class _Endpoint:
     """An address, and when to dial it next."""
 
     __slots__ = (
-        "address", "backoff", "error", "has_served", "is_denied", "is_refused", "link", "reason", "retry_ms",
+        "address", "backoff", "error", "has_served", "is_denied", "is_foreign", "is_refused", "link",
+        "reason", "retry_ms",
     )
 
     def __init__(self, address: str, backoff: Backoff) -> None:
@@ -176,7 +180,7 @@ class _Endpoint:
         """The last try failed in a way that a retry cannot change."""
         self.reason = ""
         """Why the last try failed or the last connection ended."""
-        self.is_denied = self.is_refused = False
+        self.is_denied = self.is_foreign = self.is_refused = False
         """See :class:`NodeLink`."""
         self.has_served = False
         """Whether a node has ever accepted the session at this address."""
@@ -255,6 +259,17 @@ class Routes:
         return all(endpoint.is_refused for endpoint in self._endpoints.values())
 
     @property
+    def mismatch(self) -> ClusterMismatch | None:
+        """The error for all calls if every given address belongs to another cluster, and the others refuse.
+        One foreign address among several is no reason: a pod of another cluster may have inherited it."""
+        if not self.is_refused or not all(self._endpoints[address].is_foreign for address in self._seeds):
+            return None
+        return ClusterMismatch(
+            f"another cluster has replaced the one that this client used at {', '.join(self._seeds)}, as when"
+            " `quorate dev` starts again without --data: open a new client, or restart the program"
+        )
+
+    @property
     def failures(self) -> dict[str, str]:
         """Why each known address is not connected; empty while a node is connected."""
         if self.nodes:
@@ -330,7 +345,7 @@ class Routes:
         close."""
         endpoint = self._endpoints[link.address]
         endpoint.error, endpoint.has_served = None, True
-        endpoint.reason, endpoint.is_refused = "", False
+        endpoint.reason, endpoint.is_refused, endpoint.is_foreign = "", False, False
         endpoint.backoff.reset()
         if node in self.nodes:
             # It is connected by another address, such as "localhost". Leave this one alone for a while.
@@ -354,7 +369,7 @@ class Routes:
             endpoint.link = None
             endpoint.error = error
             endpoint.reason = _state_of(link) if error is None else _reason_of(error, link.address)
-            endpoint.is_denied = link.is_denied
+            endpoint.is_denied, endpoint.is_foreign = link.is_denied, link.is_foreign
             endpoint.is_refused = link.is_refused or error is not None
             wait_ms, is_quick = endpoint.backoff.next_ms(), since_ms < self._settings.timeout_ms and not error
             if is_quick and wait_ms > QUICK_DIAL_MS:

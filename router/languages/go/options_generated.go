@@ -281,6 +281,9 @@ const ErrCancelled Kind = "Cancelled"
 // ErrClientClosed is a kind of [ErrUnavailable].
 const ErrClientClosed Kind = "ClientClosed"
 
+// ErrClusterMismatch is a kind of [ErrUnavailable].
+const ErrClusterMismatch Kind = "ClusterMismatch"
+
 // ErrCommandRefused is a kind of [Error].
 const ErrCommandRefused Kind = "CommandRefused"
 
@@ -377,6 +380,8 @@ const ErrWatchOverflow Kind = "WatchOverflow"
 func (k Kind) parent() Kind {
 	switch k {
 	case ErrClientClosed:
+		return ErrUnavailable
+	case ErrClusterMismatch:
 		return ErrUnavailable
 	case ErrDiskFull:
 		return ErrOverloaded

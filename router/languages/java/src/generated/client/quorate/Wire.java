@@ -44,6 +44,7 @@ final class Wire {
             case "BadPosition" -> new BadPositionException(message, retry);
             case "BrokenBarrier" -> new BrokenBarrierException(message, retry);
             case "ClientClosed" -> new ClientClosedException(message, retry);
+            case "ClusterMismatch" -> new ClusterMismatchException(message, retry);
             case "CommandRefused" -> new CommandRefusedException(message, retry);
             case "Compacted" -> new CompactedException(message, retry);
             case "ConfigMismatch" -> new ConfigMismatchException(message, retry);
