@@ -26,7 +26,7 @@ FOREIGN = {"trio", "rocksdict", "threading"}
 PACKAGES = ("raftgroup", "primitives", "router", "shards")
 INTERPRETED = {
     "quorate/primitives/handles/callers.py": "it reads the stack, where compiled functions have no frames",
-    "quorate/primitives/handles/cancelling.py": "it handles private objects of event loops, and runs rarely",
+    "quorate/primitives/runtime": "it reads the stack, and handles private objects of event loops",
     "quorate/primitives/compiling.py": "only interpreted code uses it",
     "quorate/primitives/wire/durations.py": "it words its own errors for values of other types",
     "quorate/primitives/types/machine/machine_checks.py": "a node runs it once",
@@ -36,6 +36,7 @@ INTERPRETED = {
     "quorate/primitives/types/machine/machine_base.py": "users derive from its classes",
     "quorate/primitives/handles/steps.py": "the command line derives from its class",
     "quorate/primitives/public.py": "it runs once for each class",
+    "quorate/router/__init__.py": "it checks the system on which it is imported",
     "quorate/router/blocking": "its time goes into threads, not into computing",
     "quorate/router/client/openers.py": "interpreted clients derive from it",
     "quorate/router/client/openers_generated.py": "interpreted clients derive from it",

@@ -3,7 +3,7 @@
 - ``types/NAME/``: one folder for each type. Files named ``machine*.py`` are replicated: they run in every
   replica. Files named ``handle*.py`` run in the client
 - ``replicated/``: what the state machines share
-- ``handles/``: what the handles share
+- ``handles/``: what the handles share; ``runtime/``: what they assume of Python, trio and anyio
 - ``wire/``: the formats and limits that both sides use
 - ``host/``: runs the state machines of a Raft group
 - ``registry.py``: one line for each type; ``levels.py``: one line for each feature that needs a level

@@ -61,5 +61,8 @@ LEVEL_OF_CALLERS: Final = 10
 LEVEL_OF_ORDERINGS: Final = 11
 """NOPaxos can order the logs of the data groups."""
 
-LEVEL: Final = 11
+LEVEL_OF_MANY_WAITS: Final = 12
+"""A group stores so many answers for a session that its calls on one slot need not share a small limit."""
+
+LEVEL: Final = 12
 """The highest level that this release knows."""

@@ -8,3 +8,9 @@
 - ``addresses.py``: cluster URLs and other addresses; ``tokens.py``: the credentials of users
 - ``lines.py``: lines on standard output and standard error, from nodes and commands
 """
+
+import sys
+import time
+
+if sys.platform == "win32" or not hasattr(time, "CLOCK_MONOTONIC"):
+    raise ImportError("Quorate does not run on Windows: run this program in WSL 2, or in a Linux container")

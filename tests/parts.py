@@ -18,7 +18,7 @@ QUICK: Final = "quick"
 """The part that ``make test`` runs."""
 LONG: Final = (
     "releases", "planted-bugs", "kubernetes", "faults", "laboratory", "scenarios", "seeds", "languages",
-    "gate",
+    "gate", "pythons",
 )
 """The parts that ``make test-long`` runs; docs/testing.md says what each has."""
 DURATIONS: Final = Path(__file__).with_name("durations.json")

@@ -237,6 +237,12 @@ class SimPort:
     def clock_seconds(self) -> float:
         return self._owner.now_ms() / 1000
 
+    def _session_seconds(self) -> float:
+        return self._owner.core.settings.timeout_ms / 1000
+
+    def _warn(self, text: str) -> None:
+        raise AssertionError(text)
+
     def lease(self, ref: Reference, *, key: bytes = b"") -> SimLease:
         shard_map = self._owner.core.shard_map
         if shard_map is None or ref.primitive is None:

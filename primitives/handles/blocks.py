@@ -16,9 +16,11 @@ from weakref import ref
 
 import anyio
 
-from quorate.primitives.handles.callers import current_callers, is_at_yield, origin_of_block, running_trio
-from quorate.primitives.handles.cancelling import Canceller, canceller, task_in
-from quorate.primitives.handles.handle import Taking
+from quorate.primitives.handles.callers import GIVE_UP, current_callers
+from quorate.primitives.handles.handle import ClientPort, Taking
+from quorate.primitives.runtime.cancelling import Canceller, canceller, task_in
+from quorate.primitives.runtime.checks import check_cancelling, check_frames
+from quorate.primitives.runtime.frames import is_at_yield, origin_of_block, running_trio
 
 T = TypeVar("T")
 
@@ -56,6 +58,7 @@ class Background(Taking):
 
     async def _run(self, ended: anyio.Event) -> None:
         function, self._function = self._function, None
+        GIVE_UP.set(None)  # Its waits are not those of the call that started it.
         try:
             with anyio.CancelScope() as self._scope:
                 if function is not None and not self._is_cancelled:
@@ -96,10 +99,16 @@ class BlockScope(Protocol):
         """The block ends. Returns True if ``error`` is only the cancellation by this scope."""
 
 
-def block_scope() -> BlockScope:
-    """Returns a scope for the block whose ``__aenter__`` is running."""
+def block_scope(port: ClientPort | None = None, held: object = None) -> BlockScope:
+    """Returns a scope for the block whose ``__aenter__`` is running, and that holds ``held`` of a client.
+
+    Under asyncio it is never a scope of anyio, which would also cancel each wait of the block's cleanup."""
+    check_frames()
     origin = origin_of_block()
-    return anyio.CancelScope() if origin.stays_in_task else _LooseScope(origin.generator)
+    if origin.stays_in_task and running_trio() is not None:
+        return anyio.CancelScope()
+    check_cancelling()
+    return _LooseScope(origin.generator, port, held)
 
 
 class _LooseScope:
@@ -108,15 +117,21 @@ class _LooseScope:
     Then it cancels the task that entered it. For a block in a generator, it cancels the task that waits
     inside the generator, and never a reader that does something else."""
 
-    __slots__ = ("_canceller", "_delivering", "_generator", "_is_open", "_task")
+    __slots__ = (
+        "_canceller", "_delivering", "_generator", "_held", "_is_following", "_is_open", "_port", "_task",
+    )
 
-    def __init__(self, generator: FrameType | None) -> None:
+    def __init__(self, generator: FrameType | None, port: ClientPort | None, held: object) -> None:
+        self._port: Final = port
+        self._held = held
         self._generator: Final = generator
         self._task: Final = ref(current_callers()[-1])
         """Weak, because the error of a task that has ended may keep the generator from being closed."""
         self._canceller: Final[Canceller] = canceller(self._task())
         self._delivering: Background | None = None
         self._is_open = False
+        self._is_following = False
+        """Whether it tries again after the task's next step."""
 
     def __enter__(self) -> None:
         self._is_open = True
@@ -125,12 +140,19 @@ class _LooseScope:
         if self._is_open and self._delivering is None:
             self._delivering = Background(self._deliver)
             self._delivering.start()
-            if self._generator is None and (task := self._task()) is not None:
-                self._canceller.cancel(task)
+            if self._generator is None:
+                self._cancel_once()
 
     async def _deliver(self) -> None:
-        pause = _PAUSE_SECONDS_MIN
+        pause, port = _PAUSE_SECONDS_MIN, self._port
+        due = anyio.current_time()
         while self._is_open and self._cancel_once():  # A sleep that is over cannot be cancelled any more.
+            if not self._canceller.is_spent:
+                due = anyio.current_time()
+            elif port is not None and anyio.current_time() >= due + port._session_seconds():
+                port._warn(f"the block of {self._held!r} goes on after its cancellation: cancelling it again")
+                self._canceller.repeat()
+                due = anyio.current_time()
             await anyio.sleep(pause)
             pause = min(2 * pause, _PAUSE_SECONDS_MAX)
 
@@ -138,18 +160,30 @@ class _LooseScope:
         """Cancels the task that is inside the block. Returns False if none will ever be."""
         task = self._task()
         if self._generator is None:
-            return task is not None and self._canceller.cancel(task)
+            return task is not None and self._cancel_task(task)
         task = None if is_at_yield(self._generator) else task_in(self._generator, task)
         if task is None:
             self._canceller.withdraw()
         else:
-            self._canceller.cancel(task)
+            self._cancel_task(task)
         return True
+
+    def _cancel_task(self, task: object) -> bool:
+        is_alive = self._canceller.cancel(task)
+        if is_alive and not self._canceller.is_spent and not self._is_following:
+            self._is_following = True
+            self._canceller.after_step(task, self._try_again)
+        return is_alive
+
+    def _try_again(self, *_: object) -> None:
+        self._is_following = False
+        if self._is_open:
+            self._cancel_once()
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
     ) -> bool:
-        self._is_open = False
+        self._is_open, self._held = False, None
         if self._delivering is None:
             return False
         self._delivering.cancel()
@@ -167,9 +201,10 @@ class _LooseScope:
 def for_any_task(manager: AbstractAsyncContextManager[T]) -> AbstractAsyncContextManager[T]:
     """Lets any task leave ``manager``, which has a nursery under trio and suppresses no error. For the block
     whose ``__aenter__`` is running."""
-    if running_trio() is None or origin_of_block().stays_in_task:
+    if running_trio() is None:
         return manager
-    return _Hosted(manager)
+    check_frames()
+    return manager if origin_of_block().stays_in_task else _Hosted(manager)
 
 
 class _Hosted(Taking, Generic[T]):

@@ -213,6 +213,12 @@ class ClientPort(Protocol):
     def clock_seconds(self) -> float:
         """The time by the clock of the client's leases."""
 
+    def _session_seconds(self) -> float:
+        """The session timeout."""
+
+    def _warn(self, text: str) -> None:
+        """Writes a warning to the program's log."""
+
     def lease(self, ref: Reference, *, key: bytes = b"") -> Lease:
         """The client's lease with the group of a pinned primitive, or of the partition with ``key``."""
 

@@ -15,6 +15,7 @@ from quorate.primitives.handles.callers import Entry, OpenBlocks, current_caller
 from quorate.primitives.handles.handle import Cancellable, ClientPort, Lease, LeaseState, Taking
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.public import publish
+from quorate.primitives.runtime.checks import UnsupportedRuntime
 from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.together import split_name
 
@@ -236,8 +237,9 @@ class Held(Taking):
         return SessionLost(f"{self.WHAT} {self._called!r} is lost: {why}")
 
     def _cancel_block(self, reason: Exception) -> None:
-        """Cancels the block, which then raises ``reason``. Does nothing outside of the block."""
-        if self._scope is not None and self._guard is not None:
+        """Cancels the block, which then raises ``reason``. Does nothing outside of the block, or if the
+        loss of the lease has cancelled it already."""
+        if self._scope is not None and self._guard is not None and not self._guard.lost:
             self._reason = reason
             self._scope.cancel()
 
@@ -245,7 +247,11 @@ class Held(Taking):
         """Starts to guard the block. Returns itself."""
         if self._scope is not None:
             raise RuntimeError(f"{self.WHAT} that was granted is for one block")
-        self._scope = block_scope()
+        try:
+            self._scope = block_scope(self._port, self)
+        except UnsupportedRuntime as error:
+            await self._release_after_error(Interrupted(error))
+            raise
         self._scope.__enter__()
         self._guard = _BlockGuard(self._lease, self._scope)
         return self

@@ -15,8 +15,8 @@ from quorate.primitives.host.layout import ATTENDED
 from quorate.primitives.host.sessions import SessionTable
 from quorate.primitives.host.slots import Slots
 from quorate.primitives.host.transactions import Transactions
-from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_TRANSACTIONS
-from quorate.primitives.wire.limits import BATCH_ANSWER_BYTES_MAX
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_MANY_WAITS, LEVEL_OF_TRANSACTIONS
+from quorate.primitives.wire.limits import BATCH_ANSWER_BYTES_MAX, FORMER_ANSWERS_STORED_MAX
 from quorate.primitives.wire.records import (
     ANSWER_HEADER,
     Command,
@@ -33,7 +33,8 @@ from quorate.primitives.wire.transaction_records import APPLIED
 class Commands:
     """Applies commands."""
 
-    __slots__ = ("_alive", "_answers_stored_max", "_draining", "_epochs", "_execution", "_instances",
+    __slots__ = ("_alive", "_answers_stored_max", "_draining", "_epochs", "_execution", "_former_max",
+                 "_instances",
                  "_original", "_sessions", "_transactions")
 
     def __init__(
@@ -49,6 +50,7 @@ class Commands:
         self._epochs: Final = slots.epochs
         self._original: Final = slots.original
         self._answers_stored_max: Final = answers_stored_max
+        self._former_max: Final = min(answers_stored_max, FORMER_ANSWERS_STORED_MAX)
 
     def apply(self, command: Command) -> bytes | None:
         """Applies a command and returns its answer, or None if the reply is deferred.
@@ -78,7 +80,7 @@ class Commands:
         dedup.acknowledge(acknowledged, exceptions)
         if not dedup.dirty:
             self._sessions.touch(dedup)
-        if dedup.held >= self._answers_stored_max:
+        if self._is_full(dedup.held):
             return self._refusal(Code.ANSWERS_FULL)
         target = (slot, primitive, partition)
         if type_ == Type.SESSION:
@@ -102,6 +104,12 @@ class Commands:
         if self._execution.context.resolved:
             self._execution.settle()
         return None if code == Code.PENDING else answer
+
+    def _is_full(self, answers: int) -> bool:
+        """Whether a session that has so many answers stored in a slot gets no more."""
+        if answers < self._former_max:
+            return False
+        return answers >= self._answers_stored_max or self._execution.context.level < LEVEL_OF_MANY_WAITS
 
     @property
     def _has_transactions(self) -> bool:
@@ -148,7 +156,7 @@ class Commands:
                 answer = self._refusal(Code.ANSWERS_FULL)
             elif sequence != dedup.last + 1:
                 answer = self._not_next(dedup, sequence) or self._refusal(Code.FORGOTTEN)
-            elif dedup.held + executed >= self._answers_stored_max:
+            elif self._is_full(dedup.held + executed):
                 answer = self._refusal(Code.ANSWERS_FULL)
             else:
                 answer = self._at_once(

@@ -39,8 +39,10 @@ BATCH_ANSWER_BYTES_MAX: Final = 32 * 1024
 frame."""
 
 ROWS_A_COMMAND_MAX: Final = 1000
-ANSWERS_STORED_MAX: Final = 1024
+ANSWERS_STORED_MAX: Final = 32_768
 """The unacknowledged answers stored for one session in one slot."""
+FORMER_ANSWERS_STORED_MAX: Final = 1024
+"""The same below level 12."""
 SESSIONS_A_GROUP_MAX: Final = 100_000
 PAGE_ROWS_MAX: Final = 1000
 PAGE_BYTES_MAX: Final = 256 * 1024

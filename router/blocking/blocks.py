@@ -11,6 +11,7 @@ from typing import Any, Final, Self
 import trio
 
 from quorate.primitives.errors import ClientClosed, QuorateError
+from quorate.primitives.handles.callers import GIVE_UP
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.connection import CLOSED, Connection
 from quorate.router.client.deliveries import DELIVERY, Delivery
@@ -150,6 +151,8 @@ class Feed:
         self._scope: Final = trio.CancelScope()
         self._arrived = trio.Event()
         self._wanted = trio.Event()
+        self._is_idle = False
+        """With ``timeout=0``: whether the source waits for other clients."""
         self.position: Any = None
         """Where the source began, if it has positions."""
         self.items: Final[dict[int, tuple[Any, Any]]] = {}
@@ -168,6 +171,8 @@ class Feed:
 
     async def _run(self, *, task_status: trio.TaskStatus[None]) -> None:
         DELIVERY.set(None)
+        if GIVE_UP.get() is not None:
+            GIVE_UP.set(self._idle)
         self._connection.feeds.add(self)
         has_started = False
         try:
@@ -221,6 +226,13 @@ class Feed:
     def _add(self, item: Any) -> None:
         self.items[self._last] = item, getattr(self._source, "position", None)
         self._last += 1
+        self._tell(is_idle=False)
+
+    def _idle(self) -> None:
+        self._tell(is_idle=True)
+
+    def _tell(self, *, is_idle: bool) -> None:
+        self._is_idle = is_idle
         self._arrived.set()
         self._arrived = trio.Event()
 
@@ -257,12 +269,15 @@ class Feed:
         self._waiting += 1
         try:
             while self.next == self._last and self.end is None:
+                if self._is_idle and (give_up := GIVE_UP.get()) is not None:
+                    give_up()
                 self._wanted.set()  # Again for each item that another thread was quicker to take.
                 await self._arrived.wait()
         finally:
             self._waiting -= 1
             if not self._waiting:
                 self._asking.cancel()
+                self._is_idle = self._is_idle and self._is_ahead
 
     def close(self) -> None:
         """Ends the feed and its source."""

@@ -24,8 +24,8 @@ def connect(
     make it while it is imported. A forked process connects anew, with a session of its own.
 
     ``with quorate.blocking.connect() as client:`` closes the client at the end of the block, and so does
-    :meth:`Client.close`. Otherwise it is closed when the program exits. Closing releases everything that the
-    client holds.
+    :meth:`Client.close`. Otherwise it is closed when the program exits, after its ``atexit`` handlers, or
+    once nothing refers to it and it holds nothing. Closing releases everything that the client holds.
 
     Raises ValueError for an invalid URL or number, and for certificates or a token that cannot be
     used. Raises RuntimeError in a uWSGI server without threads.

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import _thread
-import atexit
 import os
+import select
+import socket
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
@@ -20,10 +22,12 @@ from weakref import WeakSet
 import trio
 
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, QuorateError, SessionLost, Unavailable
-from quorate.primitives.handles.callers import CALLER
+from quorate.primitives.handles.callers import CALLER, GIVE_UP
 from quorate.primitives.handles.handle import Handle, together
 from quorate.primitives.handles.holding import RELEASE_SECONDS, Held
-from quorate.router.blocking.waits import reached
+from quorate.primitives.runtime.exiting import after_exit_handlers
+from quorate.router.blocking.order import Order, Turn
+from quorate.router.blocking.waits import SteadyClock, reached, steady_seconds
 from quorate.router.client.client import Client
 from quorate.router.client.deliveries import DELIVERY, Delivery
 from quorate.router.client.driver import leave_to_parent
@@ -34,6 +38,10 @@ from quorate.router.session.node_requests import unreachable
 CLOSED: Final = "the client is closed"
 EXIT_SECONDS: Final = 2.0
 """How long the exit of the interpreter waits for sessions to end. That takes a second at most."""
+AT_ONCE_SECONDS: Final = 2.0
+"""How long the cluster may take to answer a call with ``timeout=0``. An election is over by then."""
+IDLE_SECONDS: Final = 1.0
+"""How often a client that the program has dropped looks whether it still holds anything."""
 SWEEP_SECONDS: Final = 0.05
 """How soon grants are acknowledged whose callers make no other call."""
 _LAST: Final = -100
@@ -72,16 +80,19 @@ class Call:
     __slots__ = (
         "_arguments", "_caller", "_is_claimed", "_is_withdrawn", "_method", "_options", "_waiting", "_what",
         "delivery", "enter_span", "error", "finished", "future", "has_begun", "is_given_up", "is_over",
-        "is_taken", "is_withdrawing", "made", "result", "scope", "timeout",
+        "is_taken", "is_withdrawing", "made", "result", "scope", "timeout", "turn", "would_wait",
     )
 
     def __init__(
         self, method: Callable[..., Awaitable[Any]], arguments: Iterable[Any] = (),
         options: dict[str, Any] | None = None, *, what: Callable[..., Any] | None = None,
-        made: Callable[[Any], Any] | None = None, timeout: float | None = None,
+        made: Callable[[Any], Any] | None = None, timeout: float | None = None, turn: Turn | None = None,
     ) -> None:
         """``what`` is the method to name in messages, if it is not ``method``. ``made`` turns the result into
-        what the caller gets."""
+        what the caller gets. With a ``turn``, the call keeps its place among those of its thread."""
+        self.turn = turn
+        self.would_wait = False
+        """Whether a call with ``timeout=0`` has ended because it would wait for other clients."""
         self._caller: Final = threading.current_thread()
         self._method: Final = method
         self._what: Final = what or method
@@ -118,15 +129,29 @@ class Call:
         name, owner = getattr(self._what, "__name__", "the call"), getattr(self._what, "__self__", None)
         return f"{name}() of {owner!r}" if isinstance(owner, (Handle, Held)) else f"{name}()"
 
-    async def run(self) -> None:
+    @property
+    def limit(self) -> float | None:
+        """How many seconds the call may take."""
+        return AT_ONCE_SECONDS if self.timeout == 0 else self.timeout
+
+    def _give_up(self) -> None:
+        self.would_wait = True
+        self.scope.cancel()
+
+    async def run(self, order: Order) -> None:
         """Executes the call, on the client's thread."""
         CALLER.set(self._caller)
+        GIVE_UP.set(self._give_up if self.timeout == 0 else None)
         DELIVERY.set(self.delivery)
         if self.enter_span is not None:
             self.enter_span()
         try:
             with self.scope:
-                self.result = await self._method(*self._arguments, **self._options)
+                if self.turn is None:
+                    self.result = await self._method(*self._arguments, **self._options)
+                else:
+                    call = partial(self._method, *self._arguments, **self._options)
+                    self.result = await order.run(self._caller, self.turn, call)
         except trio.Cancelled:  # The client has ended.
             self.error = ClientClosed(CLOSED)
         except BaseException as error:
@@ -226,12 +251,18 @@ class Connection:
         """The error that :meth:`fail` got."""
         self._is_exiting = False
         self._is_abandoned = False
+        self._order: Final = Order()
+        self._unstarted: Final[deque[Call]] = deque()
+        self._running = 0
+        """The number of calls that have a task."""
         self._untaken: list[Call] = []
         """Calls that are over, with grants that their threads may not have yet."""
         self.feeds: Final[set[Any]] = set()
         """The feeds that take items for threads: see ``blocks.Feed``."""
         self.tasks: trio.Nursery | None = None
         """Runs the calls, and the blocks that they enter."""
+        self._nursery: trio.Nursery
+        """The same, also while the last calls end."""
         self.process: Final = os.getpid()
         """The id of the process."""
         self.is_closed = False
@@ -262,7 +293,7 @@ class Connection:
     def _run(self) -> None:
         _running.add(self)
         try:
-            trio.run(self._main)
+            trio.run(self._main, clock=SteadyClock())
         except BaseException as error:
             self._crash = error
             raise  # threading.excepthook reports it.
@@ -275,7 +306,7 @@ class Connection:
         async with trio.open_nursery() as tasks:
             try:
                 async with self._attach() as client:
-                    self.tasks = tasks
+                    self.tasks = self._nursery = tasks
                     self._token = trio.lowlevel.current_trio_token()
                     self._stopping = trio.Event()
                     self._client = client
@@ -318,6 +349,21 @@ class Connection:
         self.is_closed = True
         if self._stopping is not None:
             self.post(self._stopping.set)
+
+    def stop_when_idle(self) -> None:
+        """Ends the session once it holds nothing and has no calls, because the program has dropped the
+        client. A lock that was taken for the life of the program must stay."""
+        if not self.post(self._await_idle):
+            self.stop()
+
+    def _await_idle(self) -> None:
+        async def stop_later(groups: Iterable[Any]) -> None:
+            while self._running or any(group.holds_anything for group in groups):  # noqa: ASYNC110
+                await trio.sleep(IDLE_SECONDS)
+            self.stop()
+
+        if self.tasks is not None:
+            self.tasks.start_soon(stop_later, self.client.driver.core.groups.values())
 
     def fail(self, error: Exception) -> None:
         """Ends the session because of ``error``. Calls that wait raise it, and so do later ones."""
@@ -367,7 +413,7 @@ class Connection:
         self._forbid_own_thread()
         try:
             self._submit(call)
-            if not reached(call.is_finished, call.timeout):
+            if not reached(call.is_finished, call.limit):
                 self.post(call.scope.cancel)
                 reached(call.is_finished, None)
             error = self._error(call)
@@ -389,8 +435,8 @@ class Connection:
         """Starts a call and returns its ``Future``. Cancelling that withdraws the call."""
         future: Future[Any] = Future()
         call.future = future
-        if call.timeout is not None:
-            call.scope.relative_deadline = call.timeout
+        if call.limit is not None:
+            call.scope.relative_deadline = call.limit
 
         def withdraw(future: Future[Any]) -> None:
             if future.cancelled():
@@ -421,16 +467,30 @@ class Connection:
             call.error, call.is_over = self._closed(), True
             self._finish(call)
         else:
-            self.tasks.start_soon(self._execute, call)
+            self._running += 1
+            self._unstarted.append(call)
+            self.tasks.start_soon(self._execute)
 
-    async def _execute(self, call: Call) -> None:
-        await call.run()
+    async def _execute(self) -> None:
+        """Executes the oldest call that has not started. trio starts tasks in any order."""
+        call, order = self._unstarted.popleft(), self._order
+        if call.future is None and order.is_empty:  # Its thread has no other call, and starts none meanwhile.
+            call.turn = None
+        number = next(order.numbers)
+        await call.run(order)
         if self._failure is not None and isinstance(call.error, _BY_THE_END):
             call.error = self._closed()
         if call.scope.cancelled_caught:
             await call.delivery.withdraw()
+        if call.turn is None:
+            self._hand_over(call)
+        else:
+            await order.hand_over(number, partial(self._hand_over, call))
+
+    def _hand_over(self, call: Call) -> None:
+        self._running -= 1
         if call.is_given_up or not self._finish(call):
-            await call.withdraw()
+            self._nursery.start_soon(call.withdraw)
         elif call.future is not None:
             call.delivery.acknowledge()
         elif not call.delivery.is_empty:
@@ -525,9 +585,11 @@ class Connection:
         return error
 
     def _too_late(self, call: Call) -> TimeoutError:
+        if call.would_wait:
+            return TimeoutError(f"{call} would have to wait, and its timeout is 0")
         failures = self.client.failures
         reason = f"; {unreachable(failures)}" if failures else ""
-        return TimeoutError(f"{call} took longer than {call.timeout:g} s{reason}")
+        return TimeoutError(f"{call} took longer than {call.limit:g} s{reason}")
 
     @property
     def is_own_thread(self) -> bool:
@@ -562,19 +624,22 @@ def _stop_all() -> None:
     connections = list(_running)
     for connection in connections:
         connection.stop_at_exit()
-    deadline = time.monotonic() + EXIT_SECONDS
+    deadline = steady_seconds() + EXIT_SECONDS
     with suppress(KeyboardInterrupt):  # The user does not want to wait.
         for connection in connections:
-            connection.join(deadline - time.monotonic())
+            connection.join(deadline - steady_seconds())
 
 
 def _check_threads() -> None:
-    maker = _thread.start_new_thread.__module__
-    if maker != "_thread":
-        raise RuntimeError(
-            f"{maker.partition('.')[0]} has replaced Python's threads, which the blocking client needs: use"
-            " workers with real threads, such as those of gunicorn --worker-class gthread"
-        )
+    """Raises RuntimeError if gevent or eventlet has replaced what the client's thread needs."""
+    needed = {"threads": _thread.start_new_thread, "sockets": socket.socket, "select": select.select}
+    for what, thing in needed.items():
+        maker = str(getattr(thing, "__module__", "")).partition(".")[0]
+        if maker in ("gevent", "eventlet") or (what == "threads" and maker != "_thread"):
+            raise RuntimeError(
+                f"{maker} has replaced Python's {what}, which the blocking client needs: use workers with"
+                " real threads and without monkey patching, such as those of gunicorn --worker-class gthread"
+            )
 
 
 def _stop_in_worker(**_: object) -> None:
@@ -588,7 +653,7 @@ def _stop_in_worker(**_: object) -> None:
 def _end_with_worker_process() -> None:
     """Worker processes of ``multiprocessing`` and Celery exit without ``atexit``; they tell in other ways."""
     util: Any = sys.modules.get("multiprocessing.util")
-    if util is not None:
+    if util is not None and sys.modules["multiprocessing"].parent_process() is not None:
         util.Finalize(None, _stop_in_worker, exitpriority=_LAST)
     signals: Any = sys.modules.get("celery.signals")
     if signals is not None:
@@ -624,7 +689,7 @@ class Sessions:
         former.abandon()
 
     def __del__(self) -> None:
-        self._connection.stop()
+        self._connection.stop_when_idle()
 
 
 _clients: Final[WeakSet[Sessions]] = WeakSet()
@@ -653,4 +718,4 @@ def _after_fork() -> None:
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)
-atexit.register(_stop_all)
+after_exit_handlers(_stop_all)

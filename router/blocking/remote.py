@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import threading
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager
@@ -24,6 +23,9 @@ from quorate.primitives.handles.watch import Event
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
 from quorate.router.blocking.connection import Call, Connection, Opening, Sessions, check_timeout
+from quorate.router.blocking.copies import as_it_is_now
+from quorate.router.blocking.order import ALONE, READ, turn_of
+from quorate.router.blocking.waits import steady_seconds
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -76,7 +78,8 @@ class Remote:
 
     def _call(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method."""
-        call = Call(getattr(self._find(), name), arguments, options, timeout=timeout)
+        method = getattr(self._find(), name)
+        call = Call(method, arguments, options, timeout=timeout, turn=turn_of(method))
         return self._connection.submit(call) if self._is_submitting else self._connection.wait(call)
 
     def _perform(self, name: str, /, *arguments: Any, **options: Any) -> Any:
@@ -91,7 +94,8 @@ class Remote:
     def _obtain(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method whose result has a blocking class."""
         method = getattr(self._find(), name)
-        return self._run(Call(method, arguments, options, made=self._adopt, timeout=timeout))
+        call = Call(method, arguments, options, made=self._adopt, timeout=timeout, turn=turn_of(method))
+        return self._run(call)
 
     def _adopt(self, inner: Any) -> Any:
         if isinstance(inner, list):
@@ -103,6 +107,8 @@ class Remote:
         since the async method may refuse them as a single thing."""
         if isinstance(given, str | bytes | bytearray | tuple) or not isinstance(given, Iterable):
             return given
+        if self._is_submitting and not isinstance(given, Mapping | list):  # It may yield one object again.
+            return [as_it_is_now(one) for one in given]
         return dict(given) if isinstance(given, Mapping) else list(given)
 
     def _inners(self, given: Iterable[Any]) -> list[Any]:
@@ -136,7 +142,7 @@ class Remote:
         and has every change made from then on."""
         items = self._limited(timeout, name, self._open(name, *arguments, **options))
         if self._is_submitting:
-            return self._run(Call(items._start, what=items._what, made=lambda _: items, timeout=timeout))
+            return self._run(items._starting(lambda _: items))
         if isinstance(items._inner, AbstractAsyncContextManager):
             items._begin()
         return items
@@ -160,6 +166,9 @@ class Remote:
         vars(twin).update(vars(self))
         return twin
 
+    def __deepcopy__(self, memo: object) -> Self:
+        return self
+
     def __reduce__(self) -> NoReturn:
         raise TypeError(
             f"{self!r} cannot be sent to another process: connect there, with quorate.blocking.connect"
@@ -179,7 +188,8 @@ class _Here(Opening):
         super().__init__(connection, namespace)
         self._what: Final = what
         self.gathering: Final = Gathering()  # The client's own belongs to the client's thread.
-        self._end: Final = None if timeout is None else time.monotonic() + timeout
+        self._timeout: Final = check_timeout(timeout)
+        self._began: Final = steady_seconds()
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._connection.client, name)
@@ -187,8 +197,11 @@ class _Here(Opening):
             return method
 
         async def wait(*arguments: Any, **options: Any) -> Any:
-            left = None if self._end is None else max(0.0, self._end - time.monotonic())
-            return self._connection.wait(Call(method, arguments, options, what=self._what, timeout=left))
+            left = self._timeout
+            if left:  # It must not become 0, which has a meaning of its own.
+                left = max(left - (steady_seconds() - self._began), 1e-9)
+            call = Call(method, arguments, options, what=self._what, timeout=left, turn=turn_of(self._what))
+            return self._connection.wait(call)
 
         return wait
 
@@ -257,7 +270,9 @@ class Held(Remote):
                 if self._block is not None:
                     self._block.leave_soon()
 
-        released: bool = self._run(Call(release, what=inner.release, timeout=timeout))
+        released: bool = self._run(
+            Call(release, what=inner.release, timeout=timeout, turn=turn_of(inner.release))
+        )
         return released
 
     async def _guard(self) -> Block:
@@ -417,8 +432,12 @@ class Items(Remote, Iterator[T]):
     def _begin(self) -> Feed:
         while self._feed is None:
             self._find()
-            self._connection.wait(Call(self._start, what=self._what, timeout=self._timeout))
+            self._connection.wait(self._starting())
         return self._feed
+
+    def _starting(self, made: Callable[[Any], Any] | None = None) -> Call:
+        turn = turn_of(self._what, READ)
+        return Call(self._start, what=self._what, made=made, timeout=self._timeout, turn=turn)
 
     async def _start(self) -> None:
         """Starts the feed, unless there is one. On the client's thread."""
@@ -611,7 +630,8 @@ class Transacting(Remote):
         ``quorate.step(method, *arguments, **options)``, or the tuple ``(method, *arguments)``. The rest is as
         for the async client."""
         inner = [self._inner_step(to_step(one)) for one in steps]
-        call = Call(self._find().transact, inner, made=self._results, timeout=timeout)
+        turn = turn_of(inner[0].method, ALONE) if inner else None
+        call = Call(self._find().transact, inner, made=self._results, timeout=timeout, turn=turn)
         results: tuple[Any, ...] = self._run(call)
         return results
 
@@ -628,7 +648,9 @@ class Transacting(Remote):
     def _inner_argument(self, given: Any) -> Any:
         """The client's thread must not run what a lazy iterable does, and knows only its own tasks."""
         has_tasks = isinstance(given, list | tuple | set) and any(isinstance(one, Remote) for one in given)
-        return self._inners(given) if has_tasks or isinstance(given, Iterator) else given
+        if isinstance(given, Iterator):
+            return self._inners(self._copied(given))
+        return self._inners(given) if has_tasks else given
 
     def _results(self, results: tuple[Any, ...]) -> tuple[Any, ...]:
         return tuple([self._adopt(result) if _is_held(result) else result for result in results])
@@ -649,9 +671,12 @@ class ClientBase(Remote):
         """Starts a call and returns its ``concurrent.futures.Future``: ``client.submit(jobs.take)``.
 
         One program can have thousands of calls waiting like this without a thread for each. ``method`` is one
-        of the client, or of a handle or lock of it. Calls that wait at the same time take effect in any
-        order. Cancelling the future withdraws the call: a lock that it waited for is not acquired. Callbacks
-        of the future run in the client's thread, so they must be quick and must not wait for the client.
+        of the client, or of a handle or lock of it. The call takes its arguments as they are now. Cancelling
+        the future withdraws the call: a lock that it waited for is not acquired. Callbacks of the future run
+        in the client's thread, so they must be quick and must not wait for the client.
+
+        The calls that one thread starts on one partition take effect in that order, and their futures
+        complete in it. Calls that wait for other clients, such as ``take``, hold up no later ones.
 
         Watches and other iterators need no thread either: ``client.submit(users.watch)`` begins one, and
         ``client.submit(events.each, callback)`` or ``client.submit(events.next)`` reads it.
@@ -661,7 +686,11 @@ class ClientBase(Remote):
             raise TypeError(f"submit takes a method of this client, such as jobs.take, not {method!r}")
         submitting = copy(owner)
         submitting._is_submitting, submitting._original = True, owner
-        future = function(submitting, *args, **kwargs)
+        names = function.__code__.co_varnames[1:]  # A default is only returned, and must stay itself.
+        kept = names.index("default") if "default" in names else None
+        copies = [one if at == kept else as_it_is_now(one) for at, one in enumerate(args)]
+        options = {name: one if name == "default" else as_it_is_now(one) for name, one in kwargs.items()}
+        future = function(submitting, *copies, **options)
         if not isinstance(future, Future):
             raise TypeError(f"{method.__name__} does not return after one wait: call it directly")
         return future

@@ -8,6 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+import trio
+
 _SECONDS: Final = 1.0
 """The longest time without a look for interrupts."""
 CHECK_SECONDS: Final = 0.25
@@ -21,6 +23,24 @@ class _Thread(threading.local):
 this_thread: Final = _Thread()
 
 
+def steady_seconds() -> float:
+    """Like ``time.monotonic``, which test tools such as freezegun replace for all threads."""
+    return time.clock_gettime(time.CLOCK_MONOTONIC)
+
+
+class SteadyClock(trio.abc.Clock):
+    """The clock of the client's thread, which has to renew leases whatever a test does to the time."""
+
+    def start_clock(self) -> None:
+        """It runs already."""
+
+    def current_time(self) -> float:
+        return steady_seconds()
+
+    def deadline_to_sleep_time(self, deadline: float) -> float:
+        return deadline - steady_seconds()
+
+
 def reached(wait: Callable[[float], bool], seconds: float | None) -> bool:
     """Calls ``wait`` with a number of seconds until it returns True. Returns False after ``seconds``.
 
@@ -28,10 +48,10 @@ def reached(wait: Callable[[float], bool], seconds: float | None) -> bool:
     thread: Python raises it only afterwards. So a long wait consists of short ones.
     """
     left = math.inf if seconds is None else seconds
-    deadline = time.monotonic() + left
+    deadline = steady_seconds() + left
     pause = CHECK_SECONDS
     while not wait(min(left, pause)):
-        left = deadline - time.monotonic()
+        left = deadline - steady_seconds()
         if left <= 0:
             return False
         if this_thread.check is None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 from types import TracebackType
 from typing import Any, Final
 
@@ -161,9 +162,13 @@ class AsyncioDriver(ClientDriver):
             if self._timer is not None:
                 self._timer.cancel()
             self._armed_ms = wake_ms
-            self._timer = self._loop.call_later(max(0.001, (wake_ms - now_ms) / 1000), self._expire)
+            seconds = max(0.001, (wake_ms - now_ms) / 1000)
+            self._timer = self._loop.call_later(seconds, self._expire)
+            self._guard_timer(seconds, partial(self._loop.call_soon_threadsafe, self._expire))
 
     def _expire(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
         self._timer = None
         self.wake()
 

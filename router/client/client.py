@@ -30,7 +30,7 @@ from quorate.router.client.driver import ClientDriver, StateFeed, boottime_ms
 from quorate.router.client.holds import HeldPartition, Place
 from quorate.router.client.namespaces import Namespace, Namespaces
 from quorate.router.client.openers import Openers
-from quorate.router.client.outages import Tell, log_outage
+from quorate.router.client.outages import Tell, log_outage, warn
 from quorate.router.client.together import Together
 from quorate.router.client.watches import ClientWatch
 from quorate.router.interrupts import uninterrupted
@@ -490,6 +490,12 @@ class Client(Openers):
         :meta private:
         """
         return self._driver.clock() / 1000
+
+    def _session_seconds(self) -> float:
+        return self._core.settings.timeout_ms / 1000
+
+    def _warn(self, text: str) -> None:
+        warn(text)
 
     def lease(self, ref: Reference, *, key: bytes = b"") -> HeldPartition:
         """See ``ClientPort.lease``. It follows the partition. Raises ``SessionLost`` if there is none.

@@ -12,11 +12,14 @@ have the rest.
 from __future__ import annotations
 
 import os
+import threading
 import time
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, suppress
+from functools import partial
+from types import BuiltinFunctionType
 from typing import Any, ClassVar, Final, Protocol
 from weakref import WeakSet
 
@@ -26,10 +29,12 @@ from quorate.primitives.errors import (
     ClientClosed,
     Code,
     OutcomeUnknown,
+    Overloaded,
     PermissionDenied,
     QuorateError,
     SessionLost,
 )
+from quorate.primitives.handles.callers import GIVE_UP, would_wait
 from quorate.primitives.wire.records import Answer
 from quorate.router.client.deliveries import DELIVERY
 from quorate.router.client.holds import Holds
@@ -139,6 +144,7 @@ class ClientDriver(ABC):
         """Why the client takes no more calls."""
         self._is_leaving = False
         """Whether the pump was woken to end the session."""
+        self._spare_timer: threading.Timer | None = None
         self._watchers: set[Watcher] = set()
         self._outages: Final = Outages(tell)
         self.holds: Final = Holds(self)
@@ -247,6 +253,9 @@ class ClientDriver(ABC):
         If the task is cancelled, the call is withdrawn first, which may take a second.
         """
         call.is_kept = True
+        give_up = GIVE_UP.get()
+        if give_up is not None:
+            self._probe(call, give_up)
         try:
             answer = await self.outcome(call)
         except QuorateError:
@@ -266,6 +275,17 @@ class ClientDriver(ABC):
                 return answer
         self.core.collect(call)
         return answer
+
+    def _probe(self, call: Call, give_up: Callable[[], object], probe: Call | None = None) -> None:
+        """Calls ``give_up`` if the group lets ``call`` wait. It has then answered a later command first."""
+        if call.done or call.ref is None or (probe is not None and probe.error is not None):
+            return
+        if probe is not None and probe.slot == call.slot and 0 < call.sequence < probe.sequence:
+            give_up()
+            return
+        with suppress(ClientClosed, Overloaded):  # The caller's time limit ends the call then.
+            self.follow(self.core.follow_up(self.clock(), call), partial(self._probe, call, give_up))
+            self.wake()
 
     async def await_withdrawal(self, withdrawal: Call | None) -> None:
         """Waits for a withdrawal, for at most ``WITHDRAW_SECONDS``, although the task is cancelled."""
@@ -309,6 +329,17 @@ class ClientDriver(ABC):
         if out.close or out.dial or out.lost or self._poll_waiters or self.feeds:
             self._handle_rare_events(out)
         return min(out.wake_ms, holds.tick_ms)
+
+    def _guard_timer(self, seconds: float, expire: Callable[[], object]) -> None:
+        """Call this when the pump's timer is set. A test tool such as freezegun stops the event loop's clock,
+        and the timer then never expires, not even after the test. So a thread calls ``expire`` instead."""
+        if self._spare_timer is not None:
+            self._spare_timer.cancel()
+            self._spare_timer = None
+        if type(time.monotonic) is not BuiltinFunctionType and self._closed is None:
+            self._spare_timer = threading.Timer(seconds, _unless_ended, (expire,))
+            self._spare_timer.daemon = True
+            self._spare_timer.start()
 
     def _fail_all(self, denial: QuorateError) -> None:
         """Fails everything that waits, because the cluster does not serve this client. A command that was
@@ -395,6 +426,8 @@ class ClientDriver(ABC):
             await self._next_poll()
 
     def _end(self) -> None:
+        if self._spare_timer is not None:
+            self._spare_timer.cancel()
         all_waiting, self._waiting = self._waiting, {}
         for call, waiting in all_waiting.items():
             if not call.done:
@@ -446,6 +479,11 @@ class ClientDriver(ABC):
         os.close(nothing)
 
 
+def _unless_ended(call_in_loop: Callable[[], object]) -> None:
+    with suppress(RuntimeError):  # The program has closed its event loop.
+        call_in_loop()
+
+
 running_drivers: Final[WeakSet[ClientDriver]] = WeakSet()
 
 
@@ -491,5 +529,6 @@ class StateFeed:
         while not self._states:
             if self._ended:
                 return None
+            would_wait()
             await self._sleeper.sleep()
         return self._states.popleft()

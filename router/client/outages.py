@@ -61,13 +61,17 @@ def refresh(credentials: Credentials) -> None:
     try:
         credentials.refresh()
     except CertificateError as error:
-        text = f"new certificate files are not used: {error}"
-        structlog: Any = sys.modules.get("structlog")
-        if structlog is None or not structlog.is_configured():
-            logging.getLogger("quorate").warning("quorate: %s", text)
-            return
-        with suppress(OSError, ValueError):
-            structlog.get_logger().warning(text)
+        warn(f"new certificate files are not used: {error}")
+
+
+def warn(text: str) -> None:
+    """Logs a warning where :func:`log_outage` does."""
+    structlog: Any = sys.modules.get("structlog")
+    if structlog is None or not structlog.is_configured():
+        logging.getLogger("quorate").warning("quorate: %s", text)
+        return
+    with suppress(OSError, ValueError):
+        structlog.get_logger().warning(text)
 
 
 class Outages:

@@ -171,14 +171,16 @@ class TrioDriver(ClientDriver):
         """Drives the core until cancelled. Tasks of ``nursery`` serve the connections."""
         self._nursery = nursery
         self._outages.begin(self.clock())
-        pump = _current_task()
+        pump, token = _current_task(), trio.lowlevel.current_trio_token()
         while True:
             wake_ms, now_ms = self._poll(), self.clock()
             has_groups = self._has_groups = bool(self.core.groups)
             if has_groups:
                 wake_ms = min(wake_ms, now_ms + SLEEP_MS_MAX)
             self._armed_ms = wake_ms
-            with trio.move_on_after(max(0.001, (wake_ms - now_ms) / 1000)):
+            seconds = max(0.001, (wake_ms - now_ms) / 1000)
+            with trio.move_on_after(seconds) as timer:
+                self._guard_timer(seconds, partial(token.run_sync_soon, timer.cancel))
                 # Keep the timer unless the next poll is earlier: waking for nothing costs less.
                 while self._armed_ms <= wake_ms and bool(self.core.groups) is has_groups:
                     self._pump_task = pump

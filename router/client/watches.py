@@ -7,6 +7,7 @@ from types import TracebackType
 from typing import Any, Final
 
 from quorate.primitives.errors import ClientClosed
+from quorate.primitives.handles.callers import would_wait
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.watch import StreamEvent
 from quorate.primitives.wire.position import Position
@@ -99,6 +100,7 @@ class ClientWatch:
         else:
             await self._driver.checkpoint_if_cancelled()
         while (event := self.pop()) is None:
+            would_wait()
             await self._park()
         return event
 

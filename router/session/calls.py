@@ -105,6 +105,7 @@ class Call:
         "kind",
         "link",
         "name",
+        "number",
         "op",
         "order",
         "partition",
@@ -151,6 +152,8 @@ class Call:
         """The name that this call resolves, if the core itself asks the catalog."""
         self.watch: Any = None
         """The watch whose name this call resolves, if the core itself asks."""
+        self.number = 0
+        """Increases with each call that the client starts."""
         self.order = 0
         """Increases with each call on a name. For a request to the catalog: the last call that it answers
         for."""
@@ -425,8 +428,8 @@ class SessionContext:
     """What all parts of a session share, and where they report results."""
 
     __slots__ = (
-        "_first_epochs", "_incarnation", "finished", "former_numbers", "has_level_of_holds", "has_moved",
-        "lost", "random", "session_id", "settings", "shard_map",
+        "_first_epochs", "_incarnation", "finished", "former_numbers", "has_level_of_holds",
+        "has_many_waits", "has_moved", "lost", "random", "session_id", "settings", "shard_map",
     )
 
     def __init__(self, session_id: bytes, settings: SessionSettings, random: Random) -> None:
@@ -440,6 +443,8 @@ class SessionContext:
         """Leases lost since the last report."""
         self.has_level_of_holds = False
         """Whether the cluster's level is known to have JOIN."""
+        self.has_many_waits = False
+        """Whether it is known to store more answers for a session."""
         self.has_moved = False
         """Whether the client has seen any slot move."""
         self._first_epochs: Final[dict[int, int]] = {}

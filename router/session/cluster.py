@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, Final
 
 from quorate.primitives.errors import Compacted, PermissionDenied, ProtocolError
-from quorate.primitives.levels import LEVEL_OF_HOLDS
+from quorate.primitives.levels import LEVEL_OF_HOLDS, LEVEL_OF_MANY_WAITS
 from quorate.primitives.wire.ids import GroupId, NodeId
 from quorate.primitives.wire.limits import ELECTION_MS, ELECTION_MS_MAX
 from quorate.primitives.wire.succession import is_successor
@@ -77,7 +77,8 @@ class ClusterUpdates:
         """The cluster was restored from a backup, or made of one survivor. Sessions have ended there, and it
         may lack what the former cluster has acknowledged. Revisions go on above the former ones."""
         self._cluster_id = cluster_id
-        self._context.has_level_of_holds = False  # The backup may be of a lower level.
+        # The backup may be of a lower level.
+        self._context.has_level_of_holds = self._context.has_many_waits = False
         self._connections.routes.forget_cluster()
         for group in self._dispatcher.groups.values():
             group.forget_sessions(now_ms)
@@ -101,6 +102,7 @@ class ClusterUpdates:
         self._connections.map_came(now_ms)
         if items and type(items[0]) is int and items[0] >= LEVEL_OF_HOLDS:
             self._context.has_level_of_holds = True
+            self._context.has_many_waits = self._context.has_many_waits or items[0] >= LEVEL_OF_MANY_WAITS
         if items:
             told = items[1] if len(items) > 1 else None
             election_ms = min(max(told, ELECTION_MS), ELECTION_MS_MAX) if type(told) is int else ELECTION_MS

@@ -24,8 +24,8 @@ from quorate.primitives.handles.handle import LINEARIZABLE, Causal, LeaseState, 
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId, NodeId
 from quorate.primitives.wire.position import Position
-from quorate.primitives.wire.records import U32, Answer, Read
-from quorate.router.session.calls import Call, CallKind, ReplicaRead, SessionContext, error_of
+from quorate.primitives.wire.records import U32, Answer, Read, SessionOp, Type
+from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, ReplicaRead, SessionContext, error_of
 from quorate.router.session.catalog import CatalogRequests
 from quorate.router.session.cluster import ClusterUpdates
 from quorate.router.session.connections import FAR_MS, Connections
@@ -166,6 +166,12 @@ class SessionCore:
         call = self._dispatcher.make(CallKind.RESOLVE, ref, 0, [], b"", None, None)
         call.create, call.token = create, token
         return self._dispatcher.start(now_ms, call)
+
+    def follow_up(self, now_ms: int, call: Call) -> Call:
+        """Starts a command without an effect, which goes the way of the command ``call``, behind it."""
+        no_op = Call(CallKind.COMMAND, Type.SESSION, SessionOp.NOOP, NO_ARGUMENTS, b"")
+        no_op.ref, no_op.key, no_op.partition, no_op.create = call.ref, call.key, call.partition, call.create
+        return self._dispatcher.start(now_ms, self._dispatcher.admit(no_op))
 
     def cancel(self, now_ms: int, call: Call) -> Call | None:
         """Cancels a call, unless it has ``carry_on``. The call may already have taken effect; if not, it

@@ -11,6 +11,7 @@ from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import GROUP_SLOT, GroupId
 from quorate.primitives.wire.limits import ARGUMENT_BYTES_MAX, BODY_BYTES_MAX
 from quorate.primitives.wire.position import Position
+from quorate.primitives.wire.together import shown_name
 from quorate.router.session.calls import Call, CallKind, SessionContext
 from quorate.router.session.groups import GroupSession
 from quorate.router.session.names import NameResolver
@@ -23,8 +24,10 @@ class Dispatcher:
     __slots__ = (
         "_bytes",
         "_calls",
+        "_deferred",
         "_inherited",
         "_reads",
+        "_started",
         "context",
         "dirty",
         "finished",
@@ -49,6 +52,9 @@ class Dispatcher:
         """Whether a command was started since the core cleared this."""
         self._calls = 0
         self._bytes = 0
+        self._started = 0
+        self._deferred: Final[dict[tuple[str, str, bytes | None], int]] = {}
+        """The number of deferred calls under way, by namespace, name and key."""
         self._inherited: Final[dict[int, tuple[int, int]]] = {}
         """By moved slot: what the client had seen of its former owner, and of the new one at that time."""
 
@@ -75,7 +81,16 @@ class Dispatcher:
         return call
 
     def start(self, now_ms: int, call: Call) -> Call:
-        """Counts a call, resolves its name and routes it."""
+        """Counts a call, resolves its name and routes it. Raises :class:`Overloaded` if too many calls wait
+        for the same thing."""
+        ref = call.ref
+        if call.deferred and ref is not None:
+            thing = (ref.namespace, ref.name, call.key)
+            count = self._deferred.get(thing, 0)
+            if count >= self.context.settings.deferred_a_thing_max:
+                raise Overloaded(f"this client has {count} calls that wait for {shown_name(ref.name)}")
+            self._deferred[thing] = count + 1
+        self._started = call.number = self._started + 1
         self.count(call)
         if call.kind == CallKind.COMMAND:
             self.has_new_commands = True
@@ -92,6 +107,12 @@ class Dispatcher:
         """Counts one call less."""
         self._calls -= 1
         self._bytes -= call.size
+        ref = call.ref
+        if call.deferred and ref is not None:
+            thing = (ref.namespace, ref.name, call.key)
+            left = self._deferred.pop(thing, 0) - 1
+            if left > 0:
+                self._deferred[thing] = left
 
     def route(self, now_ms: int, calls: list[Call]) -> None:
         """Hands calls whose slot is known to their groups."""
@@ -104,12 +125,20 @@ class Dispatcher:
             if call.read:
                 self._reads.add(now_ms, group, call)
                 continue
-            waits = call.deferred and not call.is_attend
-            if waits and group.pipeline(call.slot).is_crowded(self.context.settings.deferred_max):
-                self.context.finish(call, None, Overloaded("too many calls wait for grants in one slot"))
+            if call.deferred and not call.is_attend and self._refuses(group, call):
                 continue
             group.add(now_ms, call)
             self.dirty[group_id] = group
+
+    def _refuses(self, group: GroupSession, call: Call) -> bool:
+        """Fails a deferred call if the group could not store its answer beside those of the others."""
+        context, settings = self.context, self.context.settings
+        most = settings.deferred_max if context.has_many_waits else settings.former_deferred_max
+        if not group.pipeline(call.slot).is_crowded(most):
+            return False
+        remedy = "" if context.has_many_waits else "; `quorate cluster upgrade` raises that limit"
+        context.finish(call, None, Overloaded(f"{most} calls wait for grants in one slot{remedy}"))
+        return True
 
     def group(self, group_id: GroupId) -> GroupSession:
         """The session's part for a group, created on first use."""
@@ -161,13 +190,27 @@ class Dispatcher:
     def settle(self, now_ms: int) -> None:
         """Collects calls that have an outcome, and starts those that waited for the catalog's answer."""
         context = self.context
+        if self.resolver.held and not context.finished:
+            self.route(now_ms, self.resolver.release_held())
         while context.finished:
             finished, context.finished = context.finished, []
             for call in finished:
                 if call.entry is not None:
                     self.route(now_ms, self.resolver.answered(call))
                 elif call.answer is not None and call.answer.code == Code.UNKNOWN_PRIMITIVE and call.ref:
+                    if not call.deferred and call.kind == CallKind.COMMAND:
+                        self.resolver.hold(call.ref, call.primitive, self._commands)
                     self.route(now_ms, self.resolver.resolve_again(call))
                 else:
                     self.forget(call)
                     (self.finished if call.watch is None else self.resolved).append(call)
+            if self.resolver.held:
+                self.route(now_ms, self.resolver.release_held())
+
+    def _commands(self) -> list[Call]:
+        """The commands that were routed, and are not finished."""
+        found: list[Call] = []
+        for group in self.groups.values():
+            for slot in group.slots():
+                found += group.pipeline(slot).calls()
+        return found

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import struct
 from collections import OrderedDict
+from collections.abc import Callable
 from typing import Final
 
 from quorate.primitives.errors import (
@@ -40,13 +41,15 @@ _NOT_HELD: Final = _RESOLVED._replace(code=Code.CONDITION)
 class NameEntry:
     """A name, and the calls that wait for its resolution."""
 
-    __slots__ = ("absent_up_to", "differs", "former", "found", "key", "request", "slot", "waiting")
+    __slots__ = ("absent_up_to", "ahead", "differs", "former", "found", "key", "request", "slot", "waiting")
 
     def __init__(self, key: tuple[str, str], slot: SlotId) -> None:
         self.key: Final = key
         self.slot: Final = slot
         self.found: Found | None = None
         self.waiting = CallQueue()
+        self.ahead: list[Call] = []
+        """Commands on their way to the name's deleted primitive. They return, and must not be overtaken."""
         self.request: Call | None = None
         """The call to the catalog that is under way."""
         self.absent_up_to = 0
@@ -61,13 +64,15 @@ class NameEntry:
 class NameResolver:
     """Resolves names and returns the calls that are ready to be sent to a group."""
 
-    __slots__ = ("_context", "_entries", "_order", "_unplaced", "found")
+    __slots__ = ("_context", "_entries", "_order", "_unplaced", "found", "held")
 
     def __init__(self, context: SessionContext) -> None:
         self._context: Final = context
         self._entries: OrderedDict[tuple[str, str], NameEntry] = OrderedDict()
         self._unplaced = CallQueue()
         self._order = 0
+        self.held: Final[dict[tuple[str, str], NameEntry]] = {}
+        """The names whose calls wait until those that are ``ahead`` have returned."""
         self.found: list[tuple[str, str]] = []
         """Names found since the caller last cleared this list."""
 
@@ -128,7 +133,7 @@ class NameResolver:
         entries = self._entries
         if len(entries) >= self._context.settings.names_max:
             oldest = next(iter(entries.values()))
-            if len(oldest.waiting) or oldest.request is not None:
+            if len(oldest.waiting) or oldest.request is not None or oldest.key in self.held:
                 entries.move_to_end(oldest.key)
             else:
                 del entries[oldest.key]
@@ -182,6 +187,29 @@ class NameResolver:
         call.reset()
         return self.submit(call)
 
+    def hold(self, ref: Reference, gone: PrimitiveId, commands: Callable[[], list[Call]]) -> None:
+        """Keeps the order of a name's commands after its primitive was deleted: none goes to the next
+        primitive while one of ``commands`` is still on its way to the former."""
+        shard_map = self._context.shard_map
+        if shard_map is not None and (ref.namespace, ref.name) not in self.held:
+            entry = self._entry(ref, shard_map)
+            entry.ahead = [call for call in commands() if call.primitive == gone and not call.deferred]
+            self.held[entry.key] = entry
+
+    def release_held(self) -> list[Call]:
+        """Returns the calls that are ready because all earlier ones have returned."""
+        ready: list[Call] = []
+        for entry in list(self.held.values()):
+            ahead = entry.ahead
+            while ahead and (ahead[-1].done or ahead[-1].queue is entry.waiting):
+                ahead.pop()
+            if not ahead:
+                del self.held[entry.key]
+                for call in sorted(entry.waiting.drain(), key=_number):
+                    entry.waiting.push(call)
+                ready += self._advance(entry)
+        return ready
+
     def forget(self, ref: Reference, primitive: PrimitiveId) -> None:
         """Forgets a primitive that was deleted."""
         entry = self._entries.get((ref.namespace, ref.name))
@@ -194,6 +222,8 @@ class NameResolver:
         """Releases waiting calls in order while the name is resolved. Otherwise asks the catalog."""
         ready: list[Call] = []
         waiting = entry.waiting
+        if self.held and entry.key in self.held:
+            return ready
         while entry.request is None and (call := waiting.first()) is not None:
             if entry.found is not None and not (call.create and entry.found.deleting):
                 waiting.pop()
@@ -283,6 +313,10 @@ class NameResolver:
                 return []
             wanted.bound = wanted.position.revision(call.partition)
         return [call]
+
+
+def _number(call: Call) -> int:
+    return call.number
 
 
 def _fits(ref: Reference, found: Found, asked: int) -> bool:

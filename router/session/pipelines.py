@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX
+from quorate.primitives.wire.limits import BATCH_COMMANDS_MAX, CLIENT_FRAME_BYTES_MAX
 from quorate.primitives.wire.records import SessionOp, Type, command_head
 from quorate.router.session.calls import NO_ARGUMENTS, Call, CallKind, CallQueue
 from quorate.router.session.leases import SlotLease
@@ -24,6 +24,8 @@ commands."""
 ACKNOWLEDGE_EVERY: Final = 64
 BATCH_BYTES_MAX: Final = 64 * 1024
 """Maximum size of the calls that share a record."""
+_MARGIN_BYTES: Final = 1024
+"""Room in a frame for what surrounds a command."""
 
 
 class Pipeline:
@@ -203,9 +205,9 @@ class Pipeline:
         """Whether the call waits to be sent again, which makes present answers to it irrelevant."""
         return call in self._resend
 
-    def acknowledgement(self) -> tuple[int, tuple[int, ...]]:
-        """Returns what the next command acknowledges: all numbers up to the first value, except those in the
-        second."""
+    def acknowledgement(self, size: int = 0) -> tuple[int, tuple[int, ...]]:
+        """Returns what the next command, of ``size`` bytes, acknowledges: all numbers up to the first value,
+        except those in the second."""
         plain, deferred = self.plain, self.deferred
         floor = self._floor
         while floor + 1 < self._next and floor + 1 not in plain:
@@ -213,12 +215,17 @@ class Pipeline:
         self._floor = floor
         if not deferred:
             return floor, ()
-        exceptions = tuple(sequence for sequence in deferred if sequence <= floor)
-        is_long = len(exceptions) > EXCEPTIONS_FREE
-        if is_long and floor - self._acknowledged < ACKNOWLEDGE_EVERY and not self._is_full:
-            return exceptions[0] - 1, ()
+        is_due = floor - self._acknowledged >= ACKNOWLEDGE_EVERY or self._is_full
+        most = (CLIENT_FRAME_BYTES_MAX - _MARGIN_BYTES - size) // 8 if is_due else EXCEPTIONS_FREE
+        exceptions: list[int] = []
+        for sequence in deferred:
+            if sequence > floor:
+                break
+            if len(exceptions) >= most:
+                return exceptions[0] - 1, ()
+            exceptions.append(sequence)
         self._acknowledged = floor
-        return floor, exceptions
+        return floor, tuple(exceptions)
 
     def head(self, session_id: bytes, number: int, epoch: int) -> bytes:
         """The encoded head of records, under the session's ``number`` in the group."""

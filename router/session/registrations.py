@@ -202,7 +202,7 @@ class Registration(SlotCommands):
             if not pipeline.incarnation:
                 pipeline.incarnation = context.begin_plainly(slot, self.number)
             while calls := pipeline.take(window):
-                acknowledged, exceptions = pipeline.acknowledgement()
+                acknowledged, exceptions = pipeline.acknowledgement(calls[0].size)
                 for call in calls:
                     pace.sent(now_ms, call)
                 call = calls[0]

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 
 from quorate.primitives.wire.limits import (
-    ANSWERS_STORED_MAX,
     ELECTION_MS,
+    FORMER_ANSWERS_STORED_MAX,
     SESSION_TIMEOUT_MS_MAX,
     SESSION_TIMEOUT_MS_MIN,
 )
@@ -35,9 +35,13 @@ class SessionSettings:
     """The client trusts a lease for this fraction less than the timeout (2 %), because clocks drift."""
     window: int = 512
     """Commands of one slot that may be sent and unanswered, deferred ones not counted."""
-    deferred_max: int = ANSWERS_STORED_MAX - 24
+    deferred_max: int = 30_000
     """Deferred calls of one slot. Further ones are refused. If the client cancels all of them as they are
     granted, the group keeps so many answers, and still needs room for the commands that withdraw them."""
+    former_deferred_max: int = FORMER_ANSWERS_STORED_MAX - 24
+    """The same below level 12."""
+    deferred_a_thing_max: int = 10_000
+    """Deferred calls of one primitive, or of one key of it. So a crowd at one leaves room for the others."""
     calls_max: int = 65_536
     call_bytes_max: int = 256 << 20
     """Calls under way, and the bytes they carry. Further calls are refused."""

@@ -17,6 +17,7 @@ from tests.compat import (
     state_of_level_9,
     state_of_level_10,
     state_of_level_11,
+    state_of_level_12,
     types_of_level_3,
 )
 from tests.compat.everything import WRITTEN, read
@@ -115,3 +116,10 @@ def test_nodes_of_level_11_open_logs_with_no_ops_and_go_on_with_nopaxos(tmp_path
     unpack(FIXTURES / "store_level_11.tar.xz", tmp_path)
     with state_of_level_11.serving(tmp_path / "data") as (_, client):
         state_of_level_11.check(client)
+
+
+async def test_a_store_of_level_12_opens_with_the_effects_of_more_stored_answers(tmp_path: Path) -> None:
+    unpack(FIXTURES / "store_level_12.tar.xz", tmp_path)
+    with trio.fail_after(GUARD_S):
+        async with quorate.embedded(tmp_path / "data") as client:
+            await state_of_level_12.check(client)

@@ -271,6 +271,12 @@ class LocalPort:
     def clock_seconds(self) -> float:
         return 0.0
 
+    def _session_seconds(self) -> float:
+        return 10.0
+
+    def _warn(self, text: str) -> None:
+        raise AssertionError(text)
+
     def lease(self, ref: Reference, *, key: bytes = b"") -> LocalLease:
         return self._lease
 

@@ -13,7 +13,7 @@ from quorate.primitives.errors import SessionLost
 from quorate.primitives.handles.handle import Handle
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.types.election.handle import Deposed
-from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
+from quorate.primitives.wire.limits import FORMER_ANSWERS_STORED_MAX
 from quorate.router.client import holds
 from quorate.router.client.client import Client
 from quorate.router.session.settings import SessionSettings
@@ -271,7 +271,7 @@ def test_a_holder_of_many_locks_in_one_slot_can_acquire_more() -> None:
     async def story(world: Story) -> None:
         (client,) = await world.clients(1)
         shop = client.together("shop")
-        for number in range(ANSWERS_STORED_MAX):
+        for number in range(FORMER_ANSWERS_STORED_MAX):
             await shop.lock(f"lock {number}").acquire()
         await trio.sleep(2)  # The holder attends.
         assert await shop.lock("one more").try_acquire() is not None
@@ -300,7 +300,7 @@ def test_a_holder_is_told_while_as_many_of_its_calls_wait_as_may() -> None:
     async def story(world: Story) -> None:
         holder, other = await world.clients(2)
         grant = await holder.lock("it").acquire()
-        for _ in range(SessionSettings().deferred_max):
+        for _ in range(SessionSettings().former_deferred_max):
             world.tasks.start_soon(holder.lock("it").acquire)
         await trio.sleep(1)
         await other.lock("it").delete()

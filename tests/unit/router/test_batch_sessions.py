@@ -267,7 +267,7 @@ def test_answers_that_are_too_large_together_come_in_turns_without_a_pause() -> 
 
 
 def test_calls_beyond_the_answers_that_a_group_keeps_are_answered_once_the_others_are_acknowledged() -> None:
-    driver, ref, records = staged(settings=SessionSettings(window=4000))
+    driver, ref, records = staged(settings=SessionSettings(window=40_000))
     count = ANSWERS_STORED_MAX + 500
     calls = adds(driver, ref, *[1] * count)
     begun_ms = driver.now_ms

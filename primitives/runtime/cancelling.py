@@ -1,18 +1,19 @@
 """Cancels a task that has entered no cancel scope for it.
 
-Neither trio nor anyio offers that, so this module uses their private attributes. Only blocks in async
-generators and on exit stacks depend on it: see ``blocks.py``.
+Neither trio nor anyio offers that, so this module uses their private attributes. Under trio, only blocks in
+async generators and on exit stacks depend on it: see ``handles/blocks.py``.
 """
 
 from __future__ import annotations
 
 import gc
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Any, Final, Protocol
+from weakref import WeakKeyDictionary
 
-from quorate.primitives.handles.callers import current_task, running_trio
+from quorate.primitives.runtime.frames import current_task, running_trio
 
 
 class Canceller(Protocol):
@@ -20,6 +21,16 @@ class Canceller(Protocol):
 
     def cancel(self, task: Any) -> bool:
         """Cancels ``task``. Call it again from time to time. Returns False if the task has ended."""
+
+    @property
+    def is_spent(self) -> bool:
+        """Whether the task has got its one cancellation, so that :meth:`cancel` does no more."""
+
+    def repeat(self) -> None:
+        """Lets :meth:`cancel` cancel the task once more."""
+
+    def after_step(self, task: Any, call: Callable[..., object]) -> None:
+        """Calls ``call`` when ``task`` waits the next time, if the cancellation cannot reach it now."""
 
     def withdraw(self) -> bool:
         """Stops cancelling. Returns whether the running task was cancelled, and by nothing else."""
@@ -32,6 +43,8 @@ def canceller(task: Any) -> Canceller:
 
 class _OnTrio:
     """Inserts a cancelled scope between the scopes that are older than the block and those that are newer."""
+
+    is_spent = False  # A cancelled scope cancels every wait.
 
     def __init__(self, task: Any) -> None:
         self._older: Final = list(_statuses(task))
@@ -57,6 +70,12 @@ class _OnTrio:
                 inner.parent = self._inserted
         return True
 
+    def repeat(self) -> None:
+        """It never stops."""
+
+    def after_step(self, task: Any, call: Callable[..., object]) -> None:
+        """trio delivers it when a shield ends."""
+
     def withdraw(self) -> bool:
         task, inserted, self._task, self._inserted = self._task, self._inserted, None, None
         if inserted is None:
@@ -79,35 +98,67 @@ def _statuses(task: Any) -> Iterator[Any]:
 
 
 class _OnAsyncio:
-    """Cancels as ``asyncio.timeout`` does, but again and again, and not inside a shield of anyio."""
+    """Cancels once, as ``asyncio.timeout`` does, but not inside a shield of anyio."""
 
     def __init__(self, task: Any) -> None:
-        self._older: Final = list(_scopes(task))
+        self._older: Final = list(scopes_of_anyio(task))
         self._task: Any = None
         self._requests = 0
         self._others: int = task.cancelling()
         """The requests to cancel the task that are older than the block."""
         self._first: Final = id(task)
+        self.is_spent = False
 
     def cancel(self, task: Any) -> bool:
         if task is not self._task:
             self.withdraw()
             self._task = task
-        is_shielded = any(scope.shield and scope not in self._older for scope in _scopes(task))
-        # The running task would get the cancellation at its next wait, which may come after the block.
-        if not is_shielded and task is not current_task() and task.cancel():
+        sharers = _sharers.setdefault(task, [])
+        if sharers and self not in sharers:  # Another block is lost, too. Its cleanup has begun.
+            sharers.append(self)
+            self.is_spent = True
+        if not self.is_spent and self._can_reach(task) and task.cancel():
             self._requests += 1
+            self.is_spent = True
+            sharers[:] = sharers or [self]
         return not task.done()
+
+    def _can_reach(self, task: Any) -> bool:
+        """The running task would get the cancellation at its next wait, which may come after the block. A
+        cancelled scope of anyio could take it for its own, and end it."""
+        inner = [scope for scope in scopes_of_anyio(task) if scope not in self._older]
+        return task is not current_task() and not any(scope.shield or scope.cancel_called for scope in inner)
+
+    def repeat(self) -> None:
+        self.is_spent = False
+
+    def after_step(self, task: Any, call: Callable[..., object]) -> None:
+        # A timer could miss every gap between two shields, as in a loop over anyio's `to_thread.run_sync`.
+        if task._fut_waiter is None:
+            task.get_loop().call_soon(call)
+        else:
+            task._fut_waiter.add_done_callback(call)
 
     def withdraw(self) -> bool:
         task, requests, self._task, self._requests = self._task, self._requests, None, 0
+        self.is_spent = False
+        sharers = [] if task is None else _sharers.get(task, [])
+        if self in sharers:
+            sharers.remove(self)
+            if sharers:  # The cancellation goes on, up to the outermost block that is lost.
+                sharers[0]._requests += requests
+                return False
         for _ in range(requests):
             task.uncancel()
         others = self._others if id(task) == self._first else 0
         return requests > 0 and task is current_task() and task.cancelling() <= others
 
 
-def _scopes(task: Any) -> Iterator[Any]:
+_sharers: Final[WeakKeyDictionary[Any, list[_OnAsyncio]]] = WeakKeyDictionary()
+"""By task of asyncio: the blocks for which it was cancelled, and which it has not left yet."""
+
+
+def scopes_of_anyio(task: Any) -> Iterator[Any]:
     """The cancel scopes of anyio around a task of asyncio, from the innermost on."""
     backend = sys.modules.get("anyio._backends._asyncio")
     state = None if backend is None else backend._task_states.get(task)
@@ -119,11 +170,11 @@ def _scopes(task: Any) -> Iterator[Any]:
 
 def task_in(generator: FrameType, likely: Any) -> Any:
     """Returns the task that waits inside an async generator, or None. It tries ``likely`` first."""
-    if likely is not None and _waits_in(likely, generator):
+    if likely is not None and waits_in(_coroutine(likely), generator):
         return likely
     trio = running_trio()
     tasks = sys.modules["asyncio"].all_tasks() if trio is None else _tree(trio.lowlevel.current_root_task())
-    return next((task for task in tasks if _waits_in(task, generator)), None)
+    return next((task for task in tasks if waits_in(_coroutine(task), generator)), None)
 
 
 def _tree(root: Any) -> Iterator[Any]:
@@ -134,8 +185,12 @@ def _tree(root: Any) -> Iterator[Any]:
         tasks += [child for nursery in task.child_nurseries for child in nursery.child_tasks]
 
 
-def _waits_in(task: Any, generator: FrameType) -> bool:
-    awaited = task.get_coro() if running_trio() is None else task.coro
+def _coroutine(task: Any) -> Any:
+    return task.get_coro() if running_trio() is None else task.coro
+
+
+def waits_in(awaited: Any, generator: FrameType) -> bool:
+    """Whether a suspended coroutine waits inside an async generator."""
     while awaited is not None:
         if hasattr(awaited, "ag_frame"):
             if awaited.ag_frame is generator:

@@ -1,0 +1,9 @@
+"""All code of the client that relies on what CPython, trio and anyio do not promise.
+
+- ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement calls
+- ``cancelling.py``: cancels a task through private attributes of trio and anyio
+- ``exiting.py``: runs a function after all ``atexit`` handlers
+- ``checks.py``: tries the first two out before they are used, since a lost lock must never go unnoticed
+
+None of it is compiled. ``make test-long PART=pythons`` runs the client on each Python that is installed.
+"""

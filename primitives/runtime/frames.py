@@ -1,0 +1,163 @@
+"""Reads the stack and its bytecode, to find out which task and which ``with`` statement calls."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import AsyncExitStack, ExitStack
+from inspect import CO_ASYNC_GENERATOR, CO_COROUTINE, CO_GENERATOR
+from opcode import opname
+from types import FrameType
+from typing import Any, Final, NamedTuple
+
+_CALLING: Final = frozenset(
+    ("CACHE", "EXTENDED_ARG", "CALL", "SEND", "LOAD_CONST", "LOAD_COMMON_CONSTANT", "YIELD_VALUE", "RESUME")
+)
+"""The instructions with which a statement calls ``__enter__`` or awaits ``__aenter__``."""
+
+_EXIT_ARGUMENTS: Final = 2 if sys.version_info < (3, 14) else 3
+"""The operand of the instruction with which a statement calls ``__exit__(None, None, None)``."""
+
+_SCHEDULERS: Final = frozenset(("anyio", "asyncio", "concurrent", "threading", "trio", "uvloop"))
+"""The packages that run tasks and the jobs of thread pools."""
+
+
+def running_trio() -> Any:
+    """Returns the module ``trio`` in a task of trio, otherwise None. Programs on asyncio never import it."""
+    trio = sys.modules.get("trio")
+    return trio if trio is not None and trio.lowlevel.in_trio_task() else None
+
+
+def current_task() -> Any:
+    """Returns the running task of trio or asyncio."""
+    trio = running_trio()
+    return sys.modules["asyncio"].current_task() if trio is None else trio.lowlevel.current_task()
+
+
+def in_wait_for(task: Any) -> object:
+    """Returns the task that waits for ``task`` in ``asyncio.wait_for`` of Python 3.11, or None."""
+    asyncio = sys.modules["asyncio"]
+    for callback, _ in task._callbacks or ():
+        if getattr(callback, "func", None) is asyncio.tasks._release_waiter:
+            for wake, _ in callback.args[0]._callbacks or ():
+                waiting = getattr(wake, "__self__", None)
+                if asyncio.isfuture(waiting):
+                    return waiting
+    return None
+
+
+def is_entering(frame: FrameType) -> bool:
+    """Whether the frame begins a ``with`` or ``async with`` statement right now."""
+    code, at = frame.f_code.co_code, frame.f_lasti
+    while at > 0 and opname[code[at]] in _CALLING:
+        at -= 2
+    name = opname[code[at]]
+    return name in ("BEFORE_WITH", "LOAD_SPECIAL") or (name == "GET_AWAITABLE" and code[at + 1] == 1)
+
+
+def is_leaving(frame: FrameType) -> bool:
+    """Whether the frame ends a ``with`` or ``async with`` statement right now."""
+    code, at = frame.f_code.co_code, frame.f_lasti
+    constants, operand = 0, None
+    while at > 0 and ((name := opname[code[at]]) in _CALLING or name == "PRECALL"):
+        if name in ("CALL", "PRECALL"):
+            constants, operand = 0, code[at + 1]
+        elif name.startswith("LOAD_"):
+            constants += 1
+            if constants == 3 and operand == _EXIT_ARGUMENTS:
+                return True
+        at -= 2
+    name = opname[code[at]]
+    return name == "WITH_EXCEPT_START" or (name == "GET_AWAITABLE" and code[at + 1] == 2)
+
+
+def is_at_yield(frame: FrameType) -> bool:
+    """Whether the frame of an async generator is suspended at a ``yield``, not at an ``await``."""
+    code, at = frame.f_code.co_code, frame.f_lasti
+    if opname[code[at]] == "YIELD_VALUE":
+        at += 2
+    return opname[code[at]] == "RESUME" and code[at + 1] & 3 == 1
+
+
+class Origin(NamedTuple):
+    """Where a program enters an ``async with`` block."""
+
+    stays_in_task: bool
+    """Whether the block is a statement of a coroutine, which only the same task can leave."""
+    generator: FrameType | None
+    """The async generator that the block is in. It may yield there, and any task may resume or close it."""
+
+
+def origin_of_block() -> Origin:
+    """Returns the origin of the block whose ``__aenter__`` is running. It looks through context managers that
+    wrap the block, those of ``contextlib.asynccontextmanager`` included."""
+    frame: FrameType | None = sys._getframe(1)
+    while frame is not None and frame.f_code.co_name != "__aenter__":
+        frame = frame.f_back
+    is_stacked = False
+    stack: object = None
+    while frame is not None:
+        code, outer = frame.f_code, frame.f_back
+        if code.co_flags & CO_ASYNC_GENERATOR:
+            if outer is None or outer.f_code.co_name != "__aenter__":
+                return Origin(False, frame)
+        elif is_entering(frame):
+            return Origin(not is_stacked, None)
+        elif code.co_name == "enter_async_context":
+            stack = owner_of(frame)
+        elif code.co_name != "__aenter__":
+            outer = None if stack is None else _generator_with(stack, frame)
+        is_stacked = code.co_name == "enter_async_context"
+        frame = outer
+    return Origin(False, None)
+
+
+def _generator_with(stack: object, frame: FrameType) -> FrameType | None:
+    """Returns the async generator that has the exit stack in a variable and waits for ``frame``, or None."""
+    for outer in frames_of(frame):
+        is_generator = outer.f_code.co_flags & CO_ASYNC_GENERATOR
+        if is_generator and any(value is stack for value in outer.f_locals.values()):
+            return outer
+    return None
+
+
+def frames_of(frame: FrameType | None) -> Iterator[FrameType]:
+    """The frame and those that wait for it, as far as they belong to the running task or job."""
+    while frame is not None and not _is_scheduler(frame):
+        yield frame
+        frame = frame.f_back
+
+
+def _is_scheduler(frame: FrameType) -> bool:
+    if frame.f_code.co_flags & CO_COROUTINE:
+        return False
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in _SCHEDULERS
+
+
+def owner_of(frame: FrameType) -> object:
+    """Returns the object whose method the frame runs, or else the frame. None for a scheduler."""
+    if _is_scheduler(frame):
+        return None
+    code = frame.f_code
+    scope = code.co_qualname.rpartition(".")[0]
+    is_method = code.co_argcount > 0 and scope != "" and not scope.endswith("<locals>")
+    return frame.f_locals.get(code.co_varnames[0], frame) if is_method else frame
+
+
+def anchor_of(frame: FrameType) -> object:
+    """Returns the nearest thing around a call that leaves its blocks in order, whatever wraps the call: the
+    frame of a ``with`` statement or of a generator, the callbacks of an exit stack, or None."""
+    for outer in frames_of(frame):
+        is_generator = outer.f_code.co_flags & (CO_GENERATOR | CO_ASYNC_GENERATOR)
+        if is_generator or is_entering(outer) or is_leaving(outer):
+            return outer
+        if outer.f_globals.get("__name__") == "contextlib":
+            stack: Any = owner_of(outer)
+            if isinstance(stack, ExitStack | AsyncExitStack):
+                return callbacks_of(stack)
+    return None
+
+
+def callbacks_of(stack: object) -> object:
+    """What stands for an exit stack: it hands its callbacks on to the stack that ``pop_all`` returns."""
+    return vars(stack)["_exit_callbacks"]

@@ -1,0 +1,137 @@
+"""Keeps the calls of one thread on one primitive in the order in which it started them.
+
+The session keeps the order of writes that are one request each, and so they overlap. Reads take another way
+than writes, and some calls make several requests. Such calls wait here for the earlier ones.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from heapq import heappop, heappush
+from itertools import count
+from typing import Any, Final
+
+import trio
+
+from quorate.primitives.handles.holding import Held
+from quorate.primitives.wire.together import split_name
+
+READ: Final = "read"
+WRITE: Final = "write"
+WAIT: Final = "wait"
+"""A write that may wait for other clients. It begins in its turn, and holds up no later call."""
+ALONE: Final = "alone"
+"""Any other call. That is always correct, so the table only lists what may overlap."""
+
+_METHODS: Final = {
+    READ: "ask available broken contains contains_key counts entry get history holder info leader limits "
+    "member parties peek saved stats ttl waiting",
+    WRITE: "abort acknowledge add add_once append call complete count_down create decrement discard fail "
+    "forget get_and_add get_and_put get_and_set increment insert offer poll pop put put_if_absent release "
+    "remove replace reset retry save set set_ttl submit try_acquire try_join try_take unset update",
+    WAIT: "acquire enter join leave receive send send_all send_any stand take take_many wait wait_for "
+    "wait_for_change",
+}
+_KINDS: Final = {name: kind for kind, names in _METHODS.items() for name in names.split()}
+_LONGER: Final = {
+    "etcd": {"put", "put_if_absent", "remove", "replace"}, "list": {"remove"}, "multimap": {"get"},
+    "sorted_map": {"append"}, "sorted_set": {"append"}, "tree": {"put", "remove"},
+}
+"""By type: methods with such names that make several requests there."""
+
+
+class Turn:
+    """The place of a call among those of its thread."""
+
+    __slots__ = ("is_urgent", "kind", "name", "place")
+
+    def __init__(self, owner: Any, kind: str) -> None:
+        """``owner`` is a handle or a grant of the async client."""
+        key, self.name = split_name(owner._ref.name)
+        self.place: Final = (owner._ref.namespace, key or self.name, key is None)
+        """Primitives that lie together share it, since a transaction concerns several of them."""
+        self.kind: Final = kind
+        self.is_urgent: Final = isinstance(owner, Held)
+        """A release must be sent even if its caller gives up, so the calls of a grant never wait here."""
+
+
+def turn_of(method: Any, kind: str | None = None) -> Turn | None:
+    """The turn for a call of a bound method; None if that concerns no single primitive."""
+    owner = getattr(method, "__self__", None)
+    if not hasattr(type(owner), "_ref"):
+        return None
+    if kind is None:
+        is_longer = method.__name__ in _LONGER.get(getattr(type(owner), "NAME", ""), ())
+        kind = ALONE if is_longer else _KINDS.get(method.__name__, ALONE)
+    return Turn(owner, kind)
+
+
+class _Lane:
+    """The unfinished calls of one thread in one place."""
+
+    def __init__(self) -> None:
+        self.calls = 0
+        self.door: Final = trio.StrictFIFOLock()
+        """Held by the first call that has to wait, so that no later one passes it."""
+        self.running: Final[Counter[tuple[str, str]]] = Counter()
+        """By primitive and kind."""
+        self.changed: Final = trio.lowlevel.ParkingLot()
+
+    def is_in_the_way(self, turn: Turn) -> bool:
+        wanted = WRITE if turn.kind == WAIT else turn.kind
+        for name, kind in self.running:
+            if ALONE in (kind, wanted) or (name == turn.name and kind != wanted):
+                return True
+        return False
+
+
+class Order:
+    """The lanes of a client. It belongs to the client's thread."""
+
+    def __init__(self) -> None:
+        self._lanes: Final[dict[object, _Lane]] = {}
+        self._over: Final[list[tuple[int, list[Callable[[], object]]]]] = []
+        """A heap of finished calls, each with what hands its outcome over, once that may happen."""
+        self.numbers: Final = count()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no call has a turn."""
+        return not self._lanes and not self._over
+
+    async def run(self, caller: object, turn: Turn, call: Callable[[], Any]) -> Any:
+        """Awaits ``call`` once the earlier calls of ``caller`` let it."""
+        key, running = (caller, turn.place), (turn.name, turn.kind)
+        lane = self._lanes.get(key) or self._lanes.setdefault(key, _Lane())
+        lane.calls += 1
+        try:
+            if not turn.is_urgent and (lane.door.locked() or lane.is_in_the_way(turn)):
+                async with lane.door:
+                    while lane.is_in_the_way(turn):
+                        await lane.changed.park()
+            if turn.kind == WAIT:
+                return await call()
+            lane.running[running] += 1
+            try:
+                return await call()
+            finally:
+                lane.running[running] -= 1
+                if not lane.running[running]:
+                    del lane.running[running]
+                    lane.changed.unpark()
+        finally:
+            lane.calls -= 1
+            if not lane.calls:
+                del self._lanes[key]
+
+    async def hand_over(self, number: int, finish: Callable[[], object]) -> None:
+        """Calls ``finish`` after that of all earlier calls that have their answers.
+
+        trio runs the tasks that it wakes together in any order. One pass later, all of them are here."""
+        ready: list[Callable[[], object]] = []
+        heappush(self._over, (number, ready))
+        await trio.lowlevel.cancel_shielded_checkpoint()
+        ready.append(finish)
+        while self._over and self._over[0][1]:
+            heappop(self._over)[1][0]()

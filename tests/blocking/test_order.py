@@ -1,0 +1,133 @@
+"""The calls that one thread starts on one partition take effect in order, and complete in it."""
+
+from __future__ import annotations
+
+import random
+from concurrent.futures import wait
+from dataclasses import dataclass
+
+import pytest
+
+import quorate.blocking
+from quorate.router.blocking import order
+from quorate.router.blocking.copies import as_it_is_now
+from quorate.testing import cluster
+from tests.helpers.chance import SEED
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+
+def results(futures):
+    return [future.result(GUARD_S) for future in futures]
+
+
+def mixed_calls(client, name, count, between=lambda number: None):
+    """Submits reads, writes and longer calls, and checks each against a dict that makes them in order."""
+    chance, entries, model = random.Random(SEED), client.map(name, pinned=True), {}
+    futures, expected, completed = [], [], []
+    while len(futures) < count:
+        kind = chance.choice(["get_and_put", "get_and_put", "get", "put_many", "get_many", "compute"])
+        for _ in range(chance.choice([1, 1, 9])):
+            number, key = len(futures), chance.randrange(2)
+            between(number)
+            arguments, result = {
+                "get_and_put": ((key, number), model.get(key)), "get": ((key,), model.get(key)),
+                "put_many": (({key: number},), None), "get_many": (([key],), ...),
+                "compute": ((key, lambda _, number=number: number), None),
+            }[kind]
+            if kind in ("get_and_put", "put_many", "compute"):
+                model[key] = number
+            futures.append(client.submit(getattr(entries, kind), *arguments))
+            futures[-1].add_done_callback(lambda _, number=number: completed.append(number))
+            expected.append(... if kind in ("put_many", "compute") else result)
+    assert [entries.get(key) for key in model] == list(model.values())
+    got = [getattr(one, "value", one) for one in results(futures)]
+    assert [... if wanted is ... else one for one, wanted in zip(got, expected, strict=True)] == expected
+    assert completed == list(range(len(futures)))
+
+
+def test_reads_writes_and_longer_calls_take_effect_and_complete_in_order(client):
+    mixed_calls(client, "mixed calls", 200)
+
+
+@pytest.mark.long("scenarios")
+def test_the_order_holds_through_failovers():
+    with cluster(3) as nodes, quorate.blocking.connect(nodes.url) as client:
+
+        def between(number):
+            if number % 300 == 299:
+                node = nodes.nodes[number // 300 % 3]
+                node.kill()
+                node.start()
+
+        mixed_calls(client, "mixed calls", 1000, between)
+
+
+def test_writes_keep_their_order_after_another_client_has_deleted_their_primitive(client, node):
+    counter = client.counter("deleted meanwhile")
+    counter.add(1)
+    with quorate.blocking.connect(node.url) as other:
+        other.counter("deleted meanwhile").delete()
+    assert results([client.submit(counter.add, 1) for _ in range(700)]) == list(range(1, 701))
+
+
+def test_a_transaction_keeps_its_place_among_the_calls_of_its_primitives(client):
+    shop = client.together("ordered shop")
+    first, second = shop.counter("first"), shop.counter("second")
+    futures = []
+    for _ in range(10):
+        futures.append(client.submit(second.add, 1))
+        client.submit(client.transact, quorate.step(first.add, 1), quorate.step(second.add, 1))
+    assert results(futures) == list(range(1, 20, 2))
+
+
+def test_a_call_that_waits_for_others_holds_up_no_later_one(client):
+    queue = client.queue("waits in order")
+    taking = client.submit(queue.take)
+    assert queue.size(timeout=GUARD_S) == 0
+    queue.offer_many([7], timeout=GUARD_S)
+    assert taking.result(GUARD_S) == 7
+
+
+def test_the_table_of_calls_that_overlap_names_only_methods_that_exist():
+    classes = [one for one in vars(quorate.blocking).values() if isinstance(one, type)]
+    assert order._KINDS.keys() <= {name for one in classes for name in dir(one)}
+
+
+def test_a_submitted_call_takes_its_arguments_as_they_are_at_the_call(client):
+    entries, queue, reused = client.map("reused values"), client.queue("reused elements"), {"n": [0]}
+
+    def each_time_the_same():
+        for reused["n"][0] in range(3):
+            yield reused
+
+    futures = [client.submit(queue.offer_many, each_time_the_same())]
+    for reused["n"][0] in range(30):
+        futures.append(client.submit(entries.put, reused["n"][0], reused))
+    wait(futures)
+    assert dict(entries.items()) == {number: {"n": [number]} for number in range(30)}
+    assert list(queue.elements()) == [{"n": [number]} for number in range(3)]
+    default = object()
+    assert client.submit(entries.get, "none", default).result(GUARD_S) is default
+
+
+def test_objects_are_copied_and_what_is_no_value_is_left_to_the_call():
+    @dataclass
+    class User:
+        names: list
+
+    user, endless = User(["a"]), []
+    endless.append(endless)
+    assert as_it_is_now(user) == user and as_it_is_now(user).names is not user.names
+    assert as_it_is_now(endless) is endless
+
+
+def test_calls_that_wait_in_one_slot_leave_room_for_other_things_there(client):
+    shop = client.together("crowded shop")
+    takes = [client.submit(shop.queue(name).take) for name in "ab" for _ in range(550)]
+    assert shop.counter("beside").increment(timeout=GUARD_S) == 1
+    assert shop.lock("beside too").try_acquire(timeout=GUARD_S) is not None
+    for name in "ab":
+        shop.queue(name).offer_many(range(550))
+    assert sorted(results(takes)) == sorted([*range(550)] * 2)

@@ -1,0 +1,158 @@
+"""Under asyncio, a block that loses what it holds is cancelled once, and its cleanup runs."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import AsyncExitStack, suppress
+
+import anyio
+import pytest
+
+import quorate
+from quorate import Client, QuorateError, SessionLost
+from quorate.primitives.runtime import cancelling, checks, frames
+from tests.cluster.test_blocks_left_elsewhere import connected, node_url, url  # noqa: F401
+from tests.helpers.loops import both_loops
+from tests.helpers.waiting import GUARD_S
+
+pytestmark = pytest.mark.cluster
+
+
+def on_asyncio(url, story):  # noqa: F811
+    async def main():
+        async with asyncio.timeout(GUARD_S), quorate.connect(url, session_timeout=10 * GUARD_S) as client:
+            await story(client)
+        assert asyncio.current_task().cancelling() == 0
+
+    asyncio.run(main())
+
+
+async def serve(done):
+    try:
+        await asyncio.Event().wait()
+    finally:
+        for _ in range(3):
+            await asyncio.sleep(0.01)
+        done.append("cleaned up")
+
+
+async def task_of(client):
+    await client.work_queue("tasks").submit(1)
+    return await client.work_queue("tasks").take()
+
+
+BLOCKS = {
+    "lock": lambda client: client.lock("lock"), "locks": lambda client: client.locks("a", "b"),
+    "permit": lambda client: client.semaphore("one"), "key": lambda client: client.map("keys").lock("key"),
+    "writer": lambda client: client.read_write_lock("w").write(),
+    "leader": lambda client: client.election("leader").campaign(),
+    "member": lambda client: client.group("group").join("member"), "task": task_of,
+}
+
+
+@pytest.mark.parametrize("kind", BLOCKS)
+@pytest.mark.parametrize("is_stacked", [False, True])
+def test_the_cleanup_of_a_lost_block_may_wait(url, kind, is_stacked):  # noqa: F811
+    async def story(client):
+        block, done = BLOCKS[kind](client), []
+        block = await block if asyncio.iscoroutine(block) else block
+        with pytest.raises(SessionLost):
+            async with AsyncExitStack() if is_stacked else block as entered:
+                if is_stacked:
+                    await entered.enter_async_context(block)
+                client.session.lose()
+                await serve(done)
+        assert done == ["cleaned up"]
+
+    on_asyncio(url, story)
+
+
+def test_the_children_of_a_lost_block_clean_up_too(url):  # noqa: F811
+    async def story(client):
+        done = []
+        with pytest.raises(SessionLost):
+            async with client.lock("lock"), asyncio.TaskGroup() as tasks:
+                tasks.create_task(serve(done))
+                asyncio.get_running_loop().call_soon(client.session.lose)
+                await asyncio.gather(serve(done), serve(done), return_exceptions=True)
+        assert len(done) == 3
+
+    on_asyncio(url, story)
+
+
+@pytest.mark.parametrize("order", [("outer", "inner"), ("inner", "outer")])
+def test_a_second_loss_leaves_the_cleanup_alone_and_ends_the_outer_block(url, order):  # noqa: F811
+    async def story(client):
+        done = []
+        with pytest.raises(SessionLost, match="outer"):
+            async with client.lock("outer") as outer:
+                with suppress(SessionLost):
+                    async with client.lock("inner") as inner:
+                        first, second = ({"outer": outer, "inner": inner}[name] for name in order)
+                        first._cancel_block(SessionLost(order[0]))
+                        try:
+                            await asyncio.Event().wait()
+                        finally:
+                            second._cancel_block(SessionLost(order[1]))
+                            await asyncio.sleep(0.01)
+                            done.append("cleaned up")
+                done.append("went on")
+        assert done == ["cleaned up"]
+
+    on_asyncio(url, story)
+
+
+def test_a_block_that_ignores_its_cancellation_is_logged_and_cancelled_again(url, caplog, monkeypatch):  # noqa: F811
+    async def story(client):
+        with pytest.raises(SessionLost):
+            async with client.lock("stubborn"):
+                client.session.lose()
+                with suppress(asyncio.CancelledError):
+                    await asyncio.Event().wait()
+                await asyncio.Event().wait()
+
+    monkeypatch.setattr(Client, "_session_seconds", lambda _: 0.01)
+    monkeypatch.setattr("structlog.is_configured", lambda: False)
+    on_asyncio(url, story)
+    assert "'stubborn', lost> goes on after its cancellation" in caplog.text
+
+
+def test_a_block_is_cancelled_between_two_shields(url):  # noqa: F811
+    async def story(client):
+        with pytest.raises(SessionLost):
+            async with client.lock("lock"):
+                client.session.lose()
+                for _ in range(10):
+                    await anyio.to_thread.run_sync(time.sleep, 0.02)
+                pytest.fail("it was not cancelled")
+
+    on_asyncio(url, story)
+
+
+@pytest.fixture
+def unchecked():
+    def forget():
+        checks.check_frames.cache_clear()
+        checks._check_cancelling.cache_clear()
+
+    forget()
+    yield
+    forget()
+
+
+def test_bytecode_that_is_not_understood_is_refused_with_the_version(unchecked, monkeypatch):
+    monkeypatch.setattr(frames, "_CALLING", frozenset())
+    with pytest.raises(QuorateError, match=r"on CPython 3\.\d+.* upgrade Quorate"):
+        checks.check_frames()
+
+
+@both_loops
+async def test_a_block_that_could_not_be_cancelled_does_not_begin(url, unchecked, monkeypatch):  # noqa: F811
+    async with connected(url) as client, AsyncExitStack() as stack:
+        checks._check_cancelling.cache_clear()
+        monkeypatch.setattr(cancelling._OnTrio, "cancel", lambda self, task: True)
+        monkeypatch.setattr(cancelling, "scopes_of_anyio", lambda task: iter(()))
+        with pytest.raises(QuorateError, match=r"with (trio|anyio) \d.* cannot cancel a block"):
+            await stack.enter_async_context(client.lock("lock"))
+        assert await client.lock("lock").holder() is None

@@ -1,0 +1,46 @@
+"""The client's tests pass on each Python that is installed, with the newest trio and anyio."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from tests.helpers.devprocess import ROOT
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long("pythons")]
+TOOLS = ("pytest", "pytest-trio", "pytest-xdist", "hypothesis", "uvloop", "freezegun", "gevent")
+FILES = (
+    "tests/blocking/test_calls.py", "tests/blocking/test_interrupted_calls.py",
+    "tests/blocking/test_neighbours.py", "tests/blocking/test_order.py", "tests/blocking/test_processes.py",
+    "tests/blocking/test_without_waiting.py", "tests/cluster/test_blocks_left_elsewhere.py",
+    "tests/cluster/test_lost_blocks.py", "tests/unit/router/test_client_asyncio.py",
+    "tests/unit/router/test_client_grants.py", "tests/unit/router/test_router_client.py",
+)
+
+
+def installed(version):
+    """An interpreter on the PATH or of pyenv. The shims of pyenv exist for versions that they do not run."""
+    pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv"))
+    for python in (shutil.which(f"python{version}"), *pyenv.glob(f"versions/{version}.*/bin/python")):
+        if python and subprocess.run([python, "-c", ""], capture_output=True, check=False).returncode == 0:
+            return python
+    return pytest.skip(f"needs python{version}")
+
+
+@pytest.mark.parametrize("version", ["3.11", "3.12", "3.13", "3.14"])
+def test_the_client_works_with_the_newest_packages(version, tmp_path):
+    subprocess.run([installed(version), "-m", "venv", tmp_path / "venv"], check=True)
+    python = tmp_path / "venv/bin/python"
+    needed = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
+    subprocess.run([python, "-m", "pip", "install", "--quiet", *needed, *TOOLS], check=True)
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "QUORATE"))}
+    done = subprocess.run(
+        [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick,scenarios", *FILES],
+        cwd=ROOT, env=inherited, capture_output=True, text=True, check=False,
+    )
+    assert done.returncode == 0, done.stdout[-8000:] + done.stderr[-2000:]
