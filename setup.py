@@ -35,6 +35,8 @@ INTERPRETED = {
     "quorate/primitives/types/machine/machine_sets.py": "its classes derive from set and frozenset",
     "quorate/primitives/types/machine/machine_base.py": "users derive from its classes",
     "quorate/primitives/handles/steps.py": "the command line derives from its class",
+    "quorate/primitives/handles/typed_values.py": "it inspects users' classes, and msgspec does the work",
+    "quorate/primitives/handles/values.py": "an interpreted class derives from its class",
     "quorate/primitives/public.py": "it runs once for each class",
     "quorate/router/blocking": "its time goes into threads, not into computing",
     "quorate/router/client/openers.py": "interpreted clients derive from it",

@@ -13,7 +13,7 @@ from functools import cache
 from itertools import pairwise
 from pathlib import Path
 from types import ModuleType
-from typing import Any, Final, NamedTuple, get_args, get_origin
+from typing import Any, Final, NamedTuple, get_args, get_origin, get_overloads
 
 import quorate
 import quorate.blocking
@@ -39,7 +39,8 @@ CONTENTS
 Names, arguments, results and errors are the same in all styles. Signatures on this page are those of asyncio and trio.
 For threads, leave out `async` and `await`. Each call that waits for the cluster then takes one more argument,
 `timeout=`, in seconds. `Key` stands for `str | bytes | int`, and `Value` for all that
-[can be stored](../client.md#names-keys-and-values).
+[can be stored](../client.md#names-keys-and-values). `V` is the type that a handle was
+[opened with](../python/typed-values.md), or else `Value`.
 
 | | asyncio | trio | threads |
 |---|---|---|---|
@@ -132,6 +133,9 @@ def default(value: object) -> object:
 def call(name: str, function: Callable[..., Any]) -> str:
     """How a function or method is called."""
     shown = inspect.signature(function)
+    overloads = [inspect.signature(one) for one in get_overloads(function)]
+    if overloads and "Never" in str(overloads[0]):  # The first is for handles without `type=`.
+        shown = overloads[1].replace(parameters=list(shown.parameters.values()))
     parameters = [
         one.replace(
             annotation=Bare(one.annotation),

@@ -16,9 +16,10 @@ import anyio
 
 from quorate.primitives.handles.gathering import Gathering, not_in_transactions
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import PLAIN, Codec
 from quorate.primitives.handles.watch import BUFFER_BYTES, WatchPort
 from quorate.primitives.public import publish
-from quorate.primitives.wire.codec import check_namespace
+from quorate.primitives.wire.codec import as_builtin, check_namespace
 from quorate.primitives.wire.limits import INT_MAX, INT_MIN, PARTITIONS_MAX, TTL_MS_MAX
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer, Read
@@ -269,13 +270,14 @@ class Handle(Taking):
     :meta private:
     """
 
-    __slots__ = ("_port", "_read", "_ref")
+    __slots__ = ("_codec", "_port", "_read", "_ref")
 
     def __init__(
         self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
-        config: bytes | None = None, read: ReadLevel = LINEARIZABLE,
+        config: bytes | None = None, read: ReadLevel = LINEARIZABLE, codec: Codec = PLAIN,
     ) -> None:
         self._port: Final = port
+        self._codec: Final = codec
         self._read: Final = check_read(read)
         name = check_full_name(name)
         if SEPARATOR in name:
@@ -349,7 +351,9 @@ def check_partitions(partitions: int | None, pinned: bool) -> int | None:
 def check_int64(number: int, what: str) -> int:
     """Returns ``number``. Raises TypeError, which names it as ``what``, unless it is a signed 64-bit int."""
     if type(number) is not int:
-        raise TypeError(f"{what} is an int, not {type(number).__name__}")
+        number = as_builtin(number)
+        if type(number) is not int:
+            raise TypeError(f"{what} is an int, not {type(number).__name__}")
     if not INT_MIN <= number <= INT_MAX:
         raise TypeError(f"{what} is an integer beyond 64 bits")
     return number

@@ -100,7 +100,7 @@ def _behind(key: bytes) -> bytes:
 
 
 def _encoded_prefix(prefix: str | bytes) -> bytes:
-    if type(prefix) is not str and type(prefix) is not bytes:
+    if not isinstance(prefix, str | bytes):
         raise TypeError(f"a prefix is str or bytes, not {type(prefix).__name__}")
     return encode_key(prefix)
 

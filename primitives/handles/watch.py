@@ -10,8 +10,9 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from types import TracebackType
-from typing import Any, Final, NamedTuple, Protocol
+from typing import Any, Final, Generic, NamedTuple, Protocol
 
+from quorate.primitives.handles.values import OrNone, V
 from quorate.primitives.public import publish
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import ENCODED_KEY_BYTES_MAX
@@ -21,6 +22,8 @@ BUFFER_BYTES: Final = 4 << 20
 """The default size of a watch's buffer."""
 PROGRESS: Final = 0
 """Only clients use this kind: the position moved without an event."""
+
+_NONE: Final[Any] = None
 
 KIND_NAMES: Final[Mapping[int, str]] = {
     PROGRESS: "progress",
@@ -33,7 +36,7 @@ KIND_NAMES: Final[Mapping[int, str]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class Event(Generic[V]):
     """One event of a watch. ``kind`` is one of:
 
     - ``put``: the key has a new value.
@@ -49,9 +52,9 @@ class Event:
     kind: str
     key: Any = None
     """None if the event concerns all keys, or the type has none."""
-    value: Any = None
+    value: OrNone[V] = _NONE
     """The new value; None if the key was removed."""
-    previous: Any = None
+    previous: OrNone[V] = _NONE
     """The value before the change, if the watch asked for it and the history still has it."""
     revision: int = 0
     """The revision of the change. It only grows within a partition; revisions of two partitions do not

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from types import TracebackType
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, Generic
 
 from quorate.primitives.handles.handle import ClientPort, Handle
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import (
     BUFFER_BYTES,
     KIND_NAMES,
@@ -31,7 +32,7 @@ _ROWS_FOR_A_KEY: Final = 4
 """Rows of a page that looks for one key, which is among the first."""
 
 
-class Watch:
+class Watch(Generic[V]):
     """The events of a primitive: ``async with x.watch(...) as events: async for event in events``.
 
     Each change comes exactly once, and the changes of one partition in the order in which they happened. The
@@ -77,7 +78,7 @@ class Watch:
                 IndexListing() if shape.is_indexed else Listing(self._filter, is_prefix=self._prefix)
             )
         self._progress: Final = progress
-        self._ready: deque[Event] = deque()
+        self._ready: deque[Event[V]] = deque()
         self._stream: Final = (stream or port.watch)(
             ref, after=position, key=key, prefix=prefix, previous=previous, progress=progress,
             buffer_bytes=buffer_bytes,
@@ -90,7 +91,7 @@ class Watch:
         continue there. None during the initial listing, and while the primitive does not exist."""
         return None if self._listing is not None or self._ready else self._stream.position
 
-    async def __aenter__(self) -> Watch:
+    async def __aenter__(self) -> Watch[V]:
         """Starts the watch, and waits until it includes every change made from then on. If the primitive does
         not exist, the events begin with its creation."""
         await self._stream.__aenter__()
@@ -118,11 +119,11 @@ class Watch:
         """Ends the watch. Does not wait for the cluster."""
         await self._stream.__aexit__(kind, error, trace)
 
-    def __aiter__(self) -> Watch:
+    def __aiter__(self) -> Watch[V]:
         """Returns itself."""
         return self
 
-    async def __anext__(self) -> Event:
+    async def __anext__(self) -> Event[V]:
         """Waits for the next event."""
         while self._listing is not None or self._ready:
             if self._ready:
@@ -139,7 +140,7 @@ class Watch:
         """
         return self._listing is not None
 
-    def take(self) -> Event | None:
+    def take(self) -> Event[V] | None:
         """Returns the next event if it has arrived, otherwise None, as in another thread than the client's.
         Only after the listing.
 
@@ -197,7 +198,7 @@ class Watch:
         if event.kind != PROGRESS and listing.has_listed(event):
             self._ready.append(self._event(event))
 
-    def _event(self, event: StreamEvent) -> Event:
+    def _event(self, event: StreamEvent) -> Event[V]:
         partition, revision, _number, kind, key, value, previous = event
         if kind == PROGRESS:
             return Event(KIND_NAMES[PROGRESS])
@@ -218,10 +219,14 @@ class WatchedHandle(Handle):
 
     def _watch(self, *, key: bytes | None = None, prefix: bytes | None = None, **options: Any) -> Watch:
         """Makes a watch from encoded filters and the options of :class:`Watch`."""
-        return Watch(self._port, self._ref, self.EVENTS, key=key, prefix=prefix, **options)
+        return Watch(self._port, self._ref, self._shape(), key=key, prefix=prefix, **options)
+
+    def _shape(self) -> EventShape:
+        """Returns how to decode events. A type that takes ``type=`` uses the handle's codec."""
+        return self.EVENTS
 
 
-class KeyedHandle(WatchedHandle):
+class KeyedHandle(WatchedHandle, Generic[V]):
     """A handle of a type whose events concern keys."""
 
     PARTITIONS: ClassVar[int | None] = None
@@ -234,7 +239,7 @@ class KeyedHandle(WatchedHandle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
 
         - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events

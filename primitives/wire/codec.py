@@ -90,6 +90,13 @@ _TINY_STRING_MAX: Final = 23
 _ENVELOPE_SCALARS: Final = frozenset((int, bytes, str, type(None), bool, float))
 _PLAIN: Final = frozenset((bytes, str, type(None), bool, float))
 """Types of values that need no further check."""
+_EXACT: Final[tuple[tuple[Any, Any], ...]] = (
+    (str, str.__str__), (int, int.__int__), (bytes, bytes.__bytes__), (float, float.__float__),
+)
+"""How to get the content of a subclass's instance. ``str()`` would give the name of an enum's member."""
+_CONTAINERS: Final[Any] = (list, dict)
+"""Its type is Any, so that compiled code calls the methods of subclasses."""
+_TYPE_ADVICE: Final = ", or open the handle with type="
 _VALUE_LEVELS_MAX: Final = VALUE_DEPTH_MAX + 3
 """The depth limit for cbor2, which also counts tags and scalars."""
 _LONG_FLOAT: Final = b"\xfb"
@@ -275,6 +282,48 @@ def encode_value(value: Value) -> bytes:
     return _check_size(data)
 
 
+def encode_given(value: Value) -> bytes:
+    """Like :func:`encode_value`, for a value that a program gives to a handle: see :func:`as_builtins`.
+
+    State machines must not use it: replicas of older releases refuse subclasses, and all must agree."""
+    try:
+        return encode_value(value)
+    except TypeError:
+        pass
+    return encode_value(as_builtins(value, (), _TYPE_ADVICE))
+
+
+def as_builtins(value: Value, path: tuple[object, ...] = (), advice: str = "") -> Value:
+    """Returns a copy in which subclasses of str, bytes, int, float, list and dict are those types themselves.
+    Raises TypeError, which ends with ``advice``, for a type that cannot be stored."""
+    value = as_builtin(value)
+    if type(value) in _PLAIN or type(value) is int or type(value) is datetime:
+        return value
+    if not isinstance(value, _CONTAINERS):
+        raise TypeError(_other_type(value, path) + advice)
+    if len(path) == VALUE_DEPTH_MAX:
+        raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
+    if not isinstance(value, _CONTAINERS[1]):
+        return [as_builtins(part, (*path, at), advice) for at, part in enumerate(value)]
+    copy: dict[Any, Any] = {}
+    for given, part in value.items():
+        key = as_builtin(given)
+        if type(key) is not str:
+            raise TypeError(_other_key(given, path) + advice)
+        copy[key] = as_builtins(part, (*path, key), advice)
+    return copy
+
+
+def as_builtin(value: object) -> Any:
+    """Returns the str, bytes, int or float that an instance of a subclass is, such as a member of a StrEnum.
+    Returns all else as it is, also a bool."""
+    if type(value) not in _PLAIN:
+        for kind, exact in _EXACT:
+            if isinstance(value, kind):
+                return exact(value)
+    return value
+
+
 def _check_size(data: bytes) -> bytes:
     if len(data) > VALUE_BYTES_MAX:
         raise TooLarge(f"a value of {len(data)} bytes; at most {VALUE_BYTES_MAX} are stored")
@@ -441,20 +490,17 @@ def _check_value(value: Value, path: tuple[object, ...]) -> int:
         return keys
     if kind is int:
         if not INT_MIN <= value <= INT_MAX:
-            raise TypeError(f"{_where(path)} is an integer beyond 64 bits: store it as a str")
+            raise TypeError(f"{where(path)} is an integer beyond 64 bits: store it as a str")
     elif kind is datetime:
         offset = value.utcoffset()
         if offset is None:
             raise TypeError(
-                f"{_where(path)} is a datetime without a time zone: add one, as in datetime.now(UTC)"
+                f"{where(path)} is a datetime without a time zone: add one, as in datetime.now(UTC)"
             )
         if offset % timedelta(minutes=1):
-            raise TypeError(f"{_where(path)} is a datetime whose time zone is not of whole minutes")
+            raise TypeError(f"{where(path)} is a datetime whose time zone is not of whole minutes")
     elif kind is not list and kind is not dict:
-        raise TypeError(
-            f"{_where(path)} is of type {kind.__name__}, which cannot be stored: convert it to a bool, int, "
-            "float, str, bytes, list, dict or datetime"
-        )
+        raise TypeError(_other_type(value, path))
     elif len(path) == VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     elif kind is list:
@@ -467,7 +513,7 @@ def _check_value(value: Value, path: tuple[object, ...]) -> int:
         keys = len(value)
         for key, part in value.items():
             if type(key) is not str:
-                raise TypeError(f"{_where(path)} has a key of type {type(key).__name__}; dicts' keys are str")
+                raise TypeError(_other_key(key, path))
             if type(part) not in _PLAIN:
                 found = _check_value(part, (*path, key))
                 if found > keys:
@@ -475,10 +521,23 @@ def _check_value(value: Value, path: tuple[object, ...]) -> int:
     return keys
 
 
-def _where(path: tuple[object, ...]) -> str:
+def _other_type(value: object, path: tuple[object, ...]) -> str:
+    return (
+        f"{where(path)} is of type {type(value).__name__}, which cannot be stored: convert it to a bool, "
+        "int, float, str, bytes, list, dict or datetime"
+    )
+
+
+def _other_key(key: object, path: tuple[object, ...]) -> str:
+    return f"{where(path)} has a key of type {type(key).__name__}; dicts' keys are str"
+
+
+def where(path: tuple[object, ...]) -> str:
+    """Names a part of a value in a message."""
     return "the value" if not path else "the value's part " + "".join(f"[{step!r}]" for step in path)
 
 
+_KEYS: Final = frozenset((str, bytes, int))
 _INT_KEY: Final = 1
 _BYTES_KEY: Final = 2
 _STR_KEY: Final = 3
@@ -487,9 +546,9 @@ _STR_PREFIX: Final = bytes((_STR_KEY,))
 _BYTES_PREFIX: Final = bytes((_BYTES_KEY,))
 
 
-def encode_key(key: Key | Unreadable) -> bytes:
+def encode_key(key: object) -> bytes:
     """Encodes a key. Ints sort before bytes before strs, each in its own order (strs by code point). An
-    :class:`Unreadable` keeps its bytes.
+    :class:`Unreadable` keeps its bytes. A subclass of str, bytes or int counts as that type.
 
     Keys are taken as given: not normalized, control characters allowed. Raises TypeError for other types,
     an integer beyond 64 bits or text that is not Unicode; :class:`TooLarge` over ``KEY_BYTES_MAX``.
@@ -508,11 +567,24 @@ def encode_key(key: Key | Unreadable) -> bytes:
         return _INT.pack(_INT_KEY, key - INT_MIN)
     elif isinstance(key, Unreadable):
         return key.data
+    elif type(as_builtin(key)) in _KEYS:
+        return encode_key(as_builtin(key))
     else:
-        raise TypeError(f"the key is of type {type(key).__name__}; keys are str, bytes or int")
+        raise TypeError(f"{_no_key(key)}: convert it, since type= applies only to values")
     if len(data) > KEY_BYTES_MAX + 1:
         raise TooLarge(f"a key of {len(data) - 1} bytes; at most {KEY_BYTES_MAX} are allowed")
     return data
+
+
+def encode_exact_key(key: Key | Unreadable) -> bytes:
+    """Like :func:`encode_key`, for state machines. It refuses subclasses, as older replicas do."""
+    if type(key) not in _KEYS and not isinstance(key, Unreadable):
+        raise TypeError(_no_key(key))
+    return encode_key(key)
+
+
+def _no_key(key: object) -> str:
+    return f"the key is of type {type(key).__name__}; keys are str, bytes or int"
 
 
 def decode_key(data: bytes) -> Key:
@@ -541,7 +613,9 @@ def check_name(name: object, what: str = "name") -> str:
     """Returns ``name`` in NFC. Raises TypeError, ValueError or :class:`TooLarge` unless it has 1 to
     ``NAME_BYTES_MAX`` bytes of UTF-8 and no control characters. Messages call it ``what``."""
     if type(name) is not str:
-        raise TypeError(f"a {what} is a str, not {type(name).__name__}")
+        if not isinstance(name, str):
+            raise TypeError(f"a {what} is a str, not {type(name).__name__}")
+        return check_name(as_builtin(name), what)
     if name.isascii():
         size = len(name)
     else:

@@ -38,7 +38,7 @@ def split_name(name: str) -> tuple[str | None, str]:
 
 def check_full_name(name: str) -> str:
     """Like ``codec.check_name``, for the name of a primitive, which may have a key."""
-    if type(name) is not str or SEPARATOR not in name:
+    if not isinstance(name, str) or SEPARATOR not in name:
         return check_name(name)
     return full_name(*split_name(name))
 

@@ -9,17 +9,19 @@ from __future__ import annotations
 import ast
 import builtins
 import re
+import sys
 import textwrap
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
 from inspect import getsource
+from itertools import groupby
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Generic, NamedTuple
 
 from quorate.primitives.public import home
 from quorate.router.blocking import remote
-from quorate.router.blocking.source_text import WIDTH, import_line, method, source
+from quorate.router.blocking.source_text import WIDTH, import_line, method, overload, source
 from quorate.router.client.client import Client
 
 OUTPUT: Final = Path(__file__).with_name("handles_generated.py")
@@ -105,15 +107,14 @@ class Writer:
         by_module: dict[str, list[str]] = {}
         for module, name in self._imports:
             by_module.setdefault(module, []).append(name)
-        ours = sorted(module for module in by_module if module.startswith("quorate."))
-        others = sorted(by_module.keys() - set(ours))
-        lines = [import_line(module, by_module[module]) for module in others] + [""]
-        lines += [import_line(module, by_module[module]) for module in ours]
+        lines: list[str] = []
+        for _, modules in groupby(sorted(sorted(by_module), key=_section), key=_section):
+            lines += [*(import_line(module, by_module[module]) for module in modules), ""]
         names = sorted({*self.classes, *self._by_hand} - _HIDDEN)
         listed = textwrap.fill(", ".join(f'"{name}"' for name in names), WIDTH - 4, initial_indent="    ",
                                subsequent_indent="    ")
         everything = f"__all__ = [\n{listed},\n]\n"
-        return "\n".join([HEAD, *lines, "", everything, "", "\n\n".join([*self.classes.values(), TAIL])])
+        return "\n".join([HEAD, *lines, everything, "", "\n\n".join([*self.classes.values(), TAIL])])
 
     # --- Classes --------------------------------------------------------------------------------------
 
@@ -135,15 +136,17 @@ class Writer:
         found: list[str] = []
         module = module_of(kind)
         for base, node in zip(kind.__bases__, module.node(kind).bases or [ast.Name("object")], strict=False):
-            if base is object or not home(base).startswith("quorate."):
+            if base is Generic:
+                found.append(self._type(node, module))
+            elif base is object or not home(base).startswith("quorate."):
                 continue
-            if is_by_hand(base):
+            elif is_by_hand(base):
                 if isinstance(node, ast.Subscript):  # Its parameter is a class, and has to come first.
-                    self._write(self._found(ast.unparse(node.slice), module))
+                    self._write(self._found(_class_name(node.slice), module))
                 found.append(self._type(node, module))
             elif any(True for _ in members(module_of(base).node(base))):
                 self._write(base)
-                found.append(base.__name__)
+                found.append(self._type(node, module) if isinstance(node, ast.Subscript) else base.__name__)
             else:
                 found += [name for name in self._bases(base) if name not in found]
         return found or [self._use("Remote")]
@@ -199,6 +202,10 @@ class Writer:
             how = f'self._part("{node.name}")' if is_twin else f"self._find().{node.name}"
             return (f"\n    @property\n    def {name}(self) -> {self._type(returns, module)}:\n{text}"
                     f"        return {how}\n")
+        if decorators == ["overload"]:
+            self._imports.add(("typing", "overload"))
+            parameters, _ = self._signature(module, node, waits=isinstance(node, ast.AsyncFunctionDef))
+            return overload(name, parameters, self._type(returns, module))
         if decorators:
             raise Unsupported(f"the decorator {decorators[0]} is unknown")
         waits = True
@@ -229,8 +236,8 @@ class Writer:
     ) -> tuple[list[str], list[str]]:
         """The parameters of the blocking method, and the arguments that it passes on."""
         given = node.args
-        parameters, arguments = ["self"], []
-        positional = [*given.posonlyargs, *given.args][1:]
+        itself, *positional = [*given.posonlyargs, *given.args]
+        parameters, arguments = [self._parameter(module, itself, None)], []
         defaults: list[ast.expr | None] = [None] * (len(positional) - len(given.defaults))
         for one, default in zip(positional, [*defaults, *given.defaults], strict=True):
             parameters.append(self._parameter(module, one, default))
@@ -268,14 +275,14 @@ class Writer:
 
     def _is_twin(self, node: ast.expr, module: Module) -> bool:
         """Whether a type, apart from None, is a class with a blocking twin."""
-        parts = [ast.unparse(part) for part in _options(node)]
+        parts = [_class_name(part) for part in _options(node)]
         twins = [is_async(self._found(part, module)) for part in parts if part != "None"]
         if any(twins) and len(twins) > 1:
             raise Unsupported(f"of the classes in {ast.unparse(node)} only one may have async methods")
         return any(twins)
 
     def _is_iterator(self, node: ast.expr, module: Module) -> bool:
-        return hasattr(self._found(ast.unparse(node), module), "__anext__")
+        return hasattr(self._found(_class_name(node), module), "__anext__")
 
     def _found(self, name: str, module: Module) -> Any:
         where, original = module.imports.get(name, (module.name, name))
@@ -320,6 +327,12 @@ def _twins() -> frozenset[str]:
     return frozenset(found.handle for found in TYPES)
 
 
+def _section(module: str) -> int:
+    """The place of an import: the standard library, other packages, then Quorate."""
+    package = module.partition(".")[0]
+    return 0 if package in sys.stdlib_module_names else 2 if package == "quorate" else 1
+
+
 def _options(node: ast.expr) -> Iterator[ast.expr]:
     """The types of ``A | B``."""
     if isinstance(node, ast.BinOp):
@@ -327,6 +340,11 @@ def _options(node: ast.expr) -> Iterator[ast.expr]:
         yield from _options(node.right)
     else:
         yield node
+
+
+def _class_name(node: ast.expr) -> str:
+    """The name of a type without its parameters: ``Task`` for ``Task[V]``."""
+    return ast.unparse(node.value if isinstance(node, ast.Subscript) else node)
 
 
 def is_private(docstring: str | None) -> bool:

@@ -7,17 +7,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Any
+from typing import Any, Generic, Never, overload
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel
 from quorate.primitives.handles.holding import Holder
 from quorate.primitives.handles.ranges import Page
+from quorate.primitives.handles.values import UNTYPED, D, V
 from quorate.primitives.handles.watch import BUFFER_BYTES
 from quorate.primitives.public import publish
 from quorate.primitives.types.election.handle import Candidate, Leadership
 from quorate.primitives.types.etcd.handle import EtcdHistory, EtcdLease, EtcdResult
 from quorate.primitives.types.etcd.wire import EtcdCheck, EtcdEntry
-from quorate.primitives.types.group.handle import Member, Message, Reply
+from quorate.primitives.types.group.handle import M, Member, Message, R, Reply
 from quorate.primitives.types.kv.handle import KvHistory
 from quorate.primitives.types.kv.handle_lease import LeaseInfo, Numbered
 from quorate.primitives.types.kv.handle_steps import AnyStep, Check, KvEntry, TransactionResult
@@ -58,11 +61,13 @@ class TypedOpeners(Remote):
     """One method for each type, which returns a handle."""
 
     def map(
-        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE
-    ) -> Map:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
+    ) -> Map[V]:
         """The map ``name``; see :class:`Map`."""
-        return self._open("map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
+        return self._open(
+            "map", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned, read=read
+        )
 
     def counter(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Counter:
         """The counter ``name``; see :class:`Counter`."""
@@ -75,9 +80,12 @@ class TypedOpeners(Remote):
         """The lock ``name``; see :class:`Lock`."""
         return self._open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
 
-    def value(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Value:
+    def value(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Value[V]:
         """The value ``name``; see :class:`Value`."""
-        return self._open("value", name, namespace=namespace, read=read)
+        return self._open("value", name, namespace=namespace, type=type, read=read)
 
     def set(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
@@ -87,28 +95,32 @@ class TypedOpeners(Remote):
         return self._open("set", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
 
     def queue(
-        self, name: str, *, namespace: str | None = None, capacity: int | None = None,
-        read: ReadLevel = LINEARIZABLE
-    ) -> Queue:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        capacity: int | None = None, read: ReadLevel = LINEARIZABLE
+    ) -> Queue[V]:
         """The queue ``name``; see :class:`Queue`."""
-        return self._open("queue", name, namespace=namespace, capacity=capacity, read=read)
+        return self._open("queue", name, namespace=namespace, type=type, capacity=capacity, read=read)
 
     def election(
-        self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> Election:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Election[V]:
         """The election ``name``; see :class:`Election`."""
-        return self._open("election", name, namespace=namespace, read=read)
+        return self._open("election", name, namespace=namespace, type=type, read=read)
 
-    def list(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> List:
+    def list(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> List[V]:
         """The list ``name``; see :class:`List`."""
-        return self._open("list", name, namespace=namespace, read=read)
+        return self._open("list", name, namespace=namespace, type=type, read=read)
 
     def work_queue(
-        self, name: str, *, namespace: str | None = None, attempts: int | None = None,
-        read: ReadLevel = LINEARIZABLE
-    ) -> WorkQueue:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        attempts: int | None = None, read: ReadLevel = LINEARIZABLE
+    ) -> WorkQueue[V]:
         """The work queue ``name``; see :class:`WorkQueue`."""
-        return self._open("work_queue", name, namespace=namespace, attempts=attempts, read=read)
+        return self._open("work_queue", name, namespace=namespace, type=type, attempts=attempts, read=read)
 
     def semaphore(
         self, name: str, *, namespace: str | None = None, permits: int | None = None,
@@ -133,25 +145,33 @@ class TypedOpeners(Remote):
         )
 
     def multimap(
-        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE
-    ) -> Multimap:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
+    ) -> Multimap[V]:
         """The multimap ``name``; see :class:`Multimap`."""
         return self._open(
-            "multimap", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
+            "multimap", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned, read=read
         )
 
-    def group(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Group:
+    def group(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        message_type: TypeForm[M] = UNTYPED, reply_type: TypeForm[R] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Group[V, M, R]:
         """The group ``name``; see :class:`Group`."""
-        return self._open("group", name, namespace=namespace, read=read)
+        return self._open(
+            "group", name, namespace=namespace, type=type, message_type=message_type, reply_type=reply_type,
+            read=read
+        )
 
     def sorted_map(
-        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE
-    ) -> SortedMap:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
+    ) -> SortedMap[V]:
         """The sorted map ``name``; see :class:`SortedMap`."""
         return self._open(
-            "sorted_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
+            "sorted_map", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned,
+            read=read
         )
 
     def sorted_set(
@@ -183,9 +203,12 @@ class TypedOpeners(Remote):
         """The id generator ``name``; see :class:`IdGenerator`."""
         return self._open("id_generator", name, namespace=namespace, block=block, read=read)
 
-    def log(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Log:
+    def log(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Log[V]:
         """The log ``name``; see :class:`Log`."""
-        return self._open("log", name, namespace=namespace, read=read)
+        return self._open("log", name, namespace=namespace, type=type, read=read)
 
     def machine(
         self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
@@ -194,13 +217,19 @@ class TypedOpeners(Remote):
         """The machine ``name``; see :class:`Machine`."""
         return self._open("machine", name, namespace=namespace, kind=kind, read=read)
 
-    def tree(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Tree:
+    def tree(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Tree[V]:
         """The tree ``name``; see :class:`Tree`."""
-        return self._open("tree", name, namespace=namespace, read=read)
+        return self._open("tree", name, namespace=namespace, type=type, read=read)
 
-    def kv(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Kv:
+    def kv(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Kv[V]:
         """The kv ``name``; see :class:`Kv`."""
-        return self._open("kv", name, namespace=namespace, read=read)
+        return self._open("kv", name, namespace=namespace, type=type, read=read)
 
     def etcd(
         self, name: str = "etcd", *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
@@ -389,14 +418,14 @@ class Handle(Remote):
         return self._call(timeout, "position")
 
 
-class KeyedHandle(Handle):
+class KeyedHandle(Handle, Generic[V]):
     """A handle of a type whose events concern keys."""
 
     def watch(
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
         - ``key`` or ``prefix`` limit the events to a key, or to keys of that type with this prefix. Events
@@ -418,12 +447,14 @@ class KeyedHandle(Handle):
         )
 
 
-class Map(KeyedHandle):
+class Map(KeyedHandle[V]):
     """Entries by key, shared by all clients.
 
     Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are None, bool,
     int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time zone, at most 1 MiB
     encoded and 16 deep. Anything else raises TypeError, or TooLarge, before it is sent.
+
+    In Python, ``type=`` gives the values a class of your own, such as a dataclass or a pydantic model.
 
     Dicts keep the order of their keys. Where values are compared, that order does not matter, and 1, 1.0 and
     True differ.
@@ -453,16 +484,31 @@ class Map(KeyedHandle):
     answer must be; the default is the handle's level.
     """
 
+    @overload
+    def get(
+        self: Map[Never], key: Key, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Any: ...
+    @overload
+    def get(
+        self, key: Key, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> V | None: ...
+    @overload
+    def get(
+        self, key: Key, default: D, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> V | D: ...
     def get(
         self, key: Key, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:
+    ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value:
         pass another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the
         stored bytes are no value.
         """
         return self._call(timeout, "get", key, default, read=read)
 
-    def entry(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> Entry | None:
+    def entry(
+        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Entry[V] | None:
         """Returns the entry of ``key`` with its revisions and expiry, or None."""
         return self._call(timeout, "entry", key, read=read)
 
@@ -471,7 +517,7 @@ class Map(KeyedHandle):
         return self._call(timeout, "contains", key, read=read)
 
     def put(
-        self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
@@ -480,29 +526,28 @@ class Map(KeyedHandle):
         return self._call(timeout, "put", key, value, ttl=ttl, session=session)
 
     def get_and_put(
-        self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
-    ) -> Entry | None:
+    ) -> Entry[V] | None:
         """Sets the entry and returns the one it replaced, or None."""
         return self._call(timeout, "get_and_put", key, value, ttl=ttl, session=session)
 
     def put_if_absent(
-        self, key: Key, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, ttl=ttl, session=session)
 
     def replace(
-        self, key: Key, value: codec.Value, *, revision: int, ttl: float | None = None, session: bool = False,
+        self, key: Key, value: V, *, revision: int, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
     ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did."""
         return self._call(timeout, "replace", key, value, revision=revision, ttl=ttl, session=session)
 
     def compare_and_set(
-        self, key: Key, old: codec.Value, new: codec.Value, *, ttl: float | None = None,
-        timeout: float | None = None
+        self, key: Key, old: V, new: V, *, ttl: float | None = None, timeout: float | None = None
     ) -> bool:
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
@@ -513,15 +558,20 @@ class Map(KeyedHandle):
         return self._call(timeout, "compare_and_set", key, old, new, ttl=ttl)
 
     def remove(
-        self, key: Key, *, revision: int | None = None, value: codec.Value = _ANY,
-        timeout: float | None = None
+        self, key: Key, *, revision: int | None = None, value: V = _ANY, timeout: float | None = None
     ) -> bool:
         """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
         Returns whether it did. Dicts are compared as by :meth:`compare_and_set`.
         """
         return self._call(timeout, "remove", key, revision=revision, value=value)
 
-    def pop(self, key: Key, default: Any = None, *, timeout: float | None = None) -> codec.Value:
+    @overload
+    def pop(self: Map[Never], key: Key, default: Any = None, *, timeout: float | None = None) -> Any: ...
+    @overload
+    def pop(self, key: Key, default: None = None, *, timeout: float | None = None) -> V | None: ...
+    @overload
+    def pop(self, key: Key, default: D, *, timeout: float | None = None) -> V | D: ...
+    def pop(self, key: Key, default: Any = None, *, timeout: float | None = None) -> Any:
         """Removes the entry and returns its value, or ``default`` if there is none, at one moment: of
         several callers, one gets the value. If the stored bytes are no value, the entry is removed all
         the same, and Unreadable is raised. A call that is cancelled, or fails without an outcome, may
@@ -563,7 +613,7 @@ class Map(KeyedHandle):
         """
         return self._call(timeout, "add_once", key, member, ttl=ttl)
 
-    def wait_for(self, keys: Collection[Key], *, timeout: float | None = None) -> dict[Key, codec.Value]:
+    def wait_for(self, keys: Collection[Key], *, timeout: float | None = None) -> dict[Key, V]:
         """Waits until each of these keys has had an entry, and returns the values that it found.
 
         It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
@@ -572,8 +622,8 @@ class Map(KeyedHandle):
         return self._call(timeout, "wait_for", keys)
 
     def wait_for_change(
-        self, revisions: Mapping[Key, int], *, timeout: float | None = None
-    ) -> dict[Key, Entry | None]:
+        self, revisions: Mapping[Any, int], *, timeout: float | None = None
+    ) -> dict[Key, Entry[V] | None]:
         """Waits until at least one key no longer has the revision that is given for it, where 0 means no
         entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
 
@@ -582,10 +632,25 @@ class Map(KeyedHandle):
         """
         return self._call(timeout, "wait_for_change", revisions)
 
+    @overload
     def compute(
-        self, key: Key, function: Callable[[Any], codec.Value], default: Any = None, *,
+        self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
         ttl: float | None = None, timeout: float | None = None
-    ) -> codec.Value:
+    ) -> Any: ...
+    @overload
+    def compute(
+        self, key: Key, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> V: ...
+    @overload
+    def compute(
+        self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> V: ...
+    def compute(
+        self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> Any:
         """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
         new value. If another client changes the entry meanwhile, the function is called again; the entry
         is set once. An error that the function raises is raised here, and nothing changes. Raises
@@ -603,14 +668,14 @@ class Map(KeyedHandle):
 
     def get_many(
         self, keys: Iterable[Key], *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> dict[Key, codec.Value]:
+    ) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
         of one partition is read at one moment.
         """
         return self._call(timeout, "get_many", self._copied(keys), read=read)
 
     def put_many(
-        self, items: Mapping[Key, codec.Value], *, ttl: float | None = None, timeout: float | None = None
+        self, items: Mapping[Any, V], *, ttl: float | None = None, timeout: float | None = None
     ) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
         partition, and is atomic. If the call fails, some commands may have taken effect.
@@ -619,7 +684,7 @@ class Map(KeyedHandle):
 
     def cached(
         self, *, prefix: str | bytes | None = None, timeout: float | None = None
-    ) -> Entering[CachedMap]:
+    ) -> Entering[CachedMap[V]]:
         """Keeps a copy of the entries in this process, which a watch keeps true:
         ``with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
 
@@ -638,9 +703,7 @@ class Map(KeyedHandle):
         """Returns the lock of a key; see :class:`KeyLock`. Does no I/O."""
         return self._open("lock", key)
 
-    def items(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
         """Iterates over keys and values with ``for``, in no particular order. Each page of up to 1,000
         entries and 256 KiB of one partition is read at one moment. An entry that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
@@ -651,7 +714,7 @@ class Map(KeyedHandle):
         """Iterates over the keys; see :meth:`items`."""
         return self._iterate(timeout, "keys", read=read)
 
-    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[codec.Value]:
+    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
         """Iterates over the values; see :meth:`items`."""
         return self._iterate(timeout, "values", read=read)
 
@@ -763,7 +826,7 @@ class Lock(Handle, Acquirer[Grant]):
         return self._call(timeout, "waiting", read=read)
 
 
-class Value(Handle):
+class Value(Handle, Generic[V]):
     """One value, shared by all clients. It is unset until first written.
 
     The value is None, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a
@@ -801,39 +864,60 @@ class Value(Handle):
     ```
     """
 
+    @overload
     def get(
-        self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:
+        self: Value[Never], default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Any: ...
+    @overload
+    def get(
+        self, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> V | None: ...
+    @overload
+    def get(self, default: D, *, read: ReadLevel | None = None, timeout: float | None = None) -> V | D: ...
+    def get(self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None) -> Any:
         """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are no
         value.
         """
         return self._call(timeout, "get", default, read=read)
 
-    def entry(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Entry | None:
+    def entry(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Entry[V] | None:
         """Returns the value with its revisions and expiry, or None if it is unset."""
         return self._call(timeout, "entry", read=read)
 
-    def set(self, value: codec.Value, *, ttl: float | None = None, timeout: float | None = None) -> int:
+    def set(self, value: V, *, ttl: float | None = None, timeout: float | None = None) -> int:
         """Sets the value and returns its new revision."""
         return self._call(timeout, "set", value, ttl=ttl)
 
+    @overload
     def get_and_set(
-        self, value: codec.Value, default: Any = None, *, ttl: float | None = None,
+        self: Value[Never], value: Any, default: Any = None, *, ttl: float | None = None,
         timeout: float | None = None
-    ) -> codec.Value:
+    ) -> Any: ...
+    @overload
+    def get_and_set(
+        self, value: V, default: None = None, *, ttl: float | None = None, timeout: float | None = None
+    ) -> V | None: ...
+    @overload
+    def get_and_set(
+        self, value: V, default: D, *, ttl: float | None = None, timeout: float | None = None
+    ) -> V | D: ...
+    def get_and_set(
+        self, value: V, default: Any = None, *, ttl: float | None = None, timeout: float | None = None
+    ) -> Any:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
         bytes were no value, the new one is set all the same, and Unreadable is raised.
         """
         return self._call(timeout, "get_and_set", value, default, ttl=ttl)
 
     def replace(
-        self, value: codec.Value, *, revision: int, ttl: float | None = None, timeout: float | None = None
+        self, value: V, *, revision: int, ttl: float | None = None, timeout: float | None = None
     ) -> bool:
         """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
         return self._call(timeout, "replace", value, revision=revision, ttl=ttl)
 
     def compare_and_set(
-        self, old: codec.Value, new: codec.Value, *, ttl: float | None = None, timeout: float | None = None
+        self, old: V | None, new: V, *, ttl: float | None = None, timeout: float | None = None
     ) -> bool:
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
@@ -843,10 +927,25 @@ class Value(Handle):
         """
         return self._call(timeout, "compare_and_set", old, new, ttl=ttl)
 
+    @overload
     def compute(
-        self, function: Callable[[Any], codec.Value], default: Any = None, *, ttl: float | None = None,
+        self: Value[Never], function: Callable[[Any], Any], default: Any = None, *, ttl: float | None = None,
         timeout: float | None = None
-    ) -> codec.Value:
+    ) -> Any: ...
+    @overload
+    def compute(
+        self, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> V: ...
+    @overload
+    def compute(
+        self, function: Callable[[V | D], V], default: D, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> V: ...
+    def compute(
+        self, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None,
+        timeout: float | None = None
+    ) -> Any:
         """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
         If another client changes the value meanwhile, the function is called again; the value is set
         once. An error that the function raises is raised here, and nothing changes. Raises Unreadable as
@@ -861,7 +960,7 @@ class Value(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``with value.watch() as events``. Their kinds are ``put``,
         ``removed`` and ``expired``. The options are
         those of :meth:`Map.watch`.
@@ -968,7 +1067,7 @@ class Set(KeyedHandle):
         return self._iterate(None, "__aiter__")
 
 
-class Queue(Handle):
+class Queue(Handle, Generic[V]):
     """A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
 
     Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
@@ -1007,24 +1106,30 @@ class Queue(Handle):
     ```
     """
 
-    def offer(self, value: codec.Value, *, timeout: float | None = None) -> int:
+    def offer(self, value: V, *, timeout: float | None = None) -> int:
         """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
         capacity.
         """
         return self._call(timeout, "offer", value)
 
-    def offer_many(self, values: Iterable[codec.Value], *, timeout: float | None = None) -> None:
+    def offer_many(self, values: Iterable[V], *, timeout: float | None = None) -> None:
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
         side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
         how many elements were appended before.
         """
         return self._call(timeout, "offer_many", self._copied(values))
 
-    def poll(self, default: Any = None, *, timeout: float | None = None) -> codec.Value:
+    @overload
+    def poll(self: Queue[Never], default: Any = None, *, timeout: float | None = None) -> Any: ...
+    @overload
+    def poll(self, default: None = None, *, timeout: float | None = None) -> V | None: ...
+    @overload
+    def poll(self, default: D, *, timeout: float | None = None) -> V | D: ...
+    def poll(self, default: Any = None, *, timeout: float | None = None) -> Any:
         """Removes the first element and returns it, or ``default`` if there is none."""
         return self._call(timeout, "poll", default)
 
-    def take(self, *, timeout: float | None = None) -> codec.Value:
+    def take(self, *, timeout: float | None = None) -> V:
         """Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
         served in the order of their calls.
 
@@ -1033,9 +1138,20 @@ class Queue(Handle):
         """
         return self._call(timeout, "take")
 
+    @overload
+    def peek(
+        self: Queue[Never], default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Any: ...
+    @overload
+    def peek(
+        self, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> V | None: ...
+    @overload
+    def peek(self, default: D, *, read: ReadLevel | None = None, timeout: float | None = None) -> V | D: ...
     def peek(
         self, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:
+    ) -> Any:
         """Returns the first element without removing it, or ``default`` if there is none."""
         return self._call(timeout, "peek", default, read=read)
 
@@ -1049,20 +1165,20 @@ class Queue(Handle):
         """
         return self._call(timeout, "clear")
 
-    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[codec.Value]:
+    def elements(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
         """Iterates over the elements in their order, with ``for``, and leaves them in the queue. Each
         page of up to 1,000 elements and 256 KiB is read at one moment.
         """
         return self._iterate(timeout, "elements", read=read)
 
-    def __iter__(self) -> Items[codec.Value]:
+    def __iter__(self) -> Items[V]:
         """Like :meth:`elements`."""
         return self._iterate(None, "__aiter__")
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. An element that is offered or
         returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
         key is the element's index, which grows along the queue. The options are those of
@@ -1074,7 +1190,7 @@ class Queue(Handle):
         )
 
 
-class Election(Handle):
+class Election(Handle, Generic[V]):
     """One leader at a time among all clients that campaign. Candidates lead in the order in which they came.
 
     ``with client.election("name").campaign("node-1") as term:`` waits until this client leads, then runs
@@ -1105,13 +1221,13 @@ class Election(Handle):
     ```
     """
 
-    def campaign(self, data: codec.Value = None, *, timeout: float | None = None) -> Entering[Term]:
+    def campaign(self, data: V | None = None, *, timeout: float | None = None) -> Entering[Term]:
         """Campaigns and leads for a ``with`` block; see :class:`Election`. ``data`` is a value of at
         most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does.
         """
         return self._enter(timeout, "campaign", data)
 
-    def stand(self, data: codec.Value = None, *, timeout: float | None = None) -> Term:
+    def stand(self, data: V | None = None, *, timeout: float | None = None) -> Term:
         """Campaigns without a block: waits until this client leads, and returns the term, which is held until
         it is released or lost. ``campaign`` is this and a block.
 
@@ -1125,17 +1241,17 @@ class Election(Handle):
         """Ends every term won through this handle, and returns whether there was one. Their blocks go on."""
         return self._call(timeout, "resign")
 
-    def leader(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership | None:
+    def leader(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership[V] | None:
         """Returns the leader and its term, or None if there is no leader."""
         return self._call(timeout, "leader", read=read)
 
-    def leadership(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership:
+    def leadership(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Leadership[V]:
         """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
         candidates and 256 KiB, each at one moment.
         """
         return self._call(timeout, "leadership", read=read)
 
-    def observe(self, *, timeout: float | None = None) -> Items[Leadership]:
+    def observe(self, *, timeout: float | None = None) -> Items[Leadership[V]]:
         """Yields the current leadership and then every change of it, for ``for``. ``leader`` is None
         while there is no leader. Raises what
         watches do.
@@ -1173,7 +1289,7 @@ class Election(Handle):
         return self._call(timeout, "evict", candidate)
 
 
-class List(Handle):
+class List(Handle, Generic[V]):
     """Elements by index, shared by all clients.
 
     Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each call is
@@ -1205,47 +1321,46 @@ class List(Handle):
     ```
     """
 
-    def append(self, value: codec.Value, *, timeout: float | None = None) -> int:
+    def append(self, value: V, *, timeout: float | None = None) -> int:
         """Appends ``value`` and returns the revision of the change."""
         return self._call(timeout, "append", value)
 
-    def insert(self, index: int, value: codec.Value, *, timeout: float | None = None) -> int:
+    def insert(self, index: int, value: V, *, timeout: float | None = None) -> int:
         """Inserts ``value`` before the element at ``index``, like a Python list, and returns the revision of
         the change.
         """
         return self._call(timeout, "insert", index, value)
 
-    def extend(self, values: Iterable[codec.Value], *, timeout: float | None = None) -> None:
+    def extend(self, values: Iterable[V], *, timeout: float | None = None) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
         the call fails, the first commands may have taken effect.
         """
         return self._call(timeout, "extend", self._copied(values))
 
-    def get(self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None) -> codec.Value:
+    def get(self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None) -> V:
         """Returns the element at ``index``. Raises IndexError if there is none."""
         return self._call(timeout, "get", index, read=read)
 
-    def set(self, index: int, value: codec.Value, *, timeout: float | None = None) -> int:
+    def set(self, index: int, value: V, *, timeout: float | None = None) -> int:
         """Replaces the element at ``index`` and returns the revision of the change. Raises IndexError if
         there is none.
         """
         return self._call(timeout, "set", index, value)
 
-    def pop(self, index: int = -1, *, timeout: float | None = None) -> codec.Value:
+    def pop(self, index: int = -1, *, timeout: float | None = None) -> V:
         """Removes the element at ``index`` and returns it. Raises IndexError if there is none. An element
         whose bytes are no value is removed, too, but Unreadable is raised.
         """
         return self._call(timeout, "pop", index)
 
-    def remove(self, value: codec.Value, *, timeout: float | None = None) -> bool:
+    def remove(self, value: V, *, timeout: float | None = None) -> bool:
         """Removes the first element that is ``value``. Returns False if there is none. It searches as
         :meth:`index` does, and searches again if the element moved before it was removed.
         """
         return self._call(timeout, "remove", value)
 
     def index(
-        self, value: codec.Value, start: int = 0, *, read: ReadLevel | None = None,
-        timeout: float | None = None
+        self, value: V, start: int = 0, *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> int | None:
         """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
         True differ; the order of dicts' keys does not matter.
@@ -1267,21 +1382,21 @@ class List(Handle):
     def slice(
         self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Items[codec.Value]:
+    ) -> Items[V]:
         """Iterates with ``for`` over the elements from ``start`` up to but not including ``stop`` (None: to
         the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one moment.
         If other clients insert or remove elements meanwhile, some elements may come twice or not at all.
         """
         return self._iterate(timeout, "slice", start, stop, read=read)
 
-    def __iter__(self) -> Items[codec.Value]:
+    def __iter__(self) -> Items[V]:
         """Iterates over all elements; see :meth:`slice`."""
         return self._iterate(None, "__aiter__")
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``with list.watch() as events``. Their kinds are
         ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
         moment. The options are those of :meth:`Map.watch`.
@@ -1296,7 +1411,7 @@ class List(Handle):
         )
 
 
-class WorkQueue(Handle):
+class WorkQueue(Handle, Generic[V]):
     """Tasks for workers. Each task is given to one worker at a time, until one completes it.
 
     A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
@@ -1342,7 +1457,7 @@ class WorkQueue(Handle):
     """
 
     def submit(
-        self, value: codec.Value, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
+        self, value: V, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
         timeout: float | None = None
     ) -> int:
         """Adds a task and returns its id. Workers get it after ``delay`` seconds.
@@ -1354,8 +1469,8 @@ class WorkQueue(Handle):
         return self._call(timeout, "submit", value, priority=priority, delay=delay, ttl=ttl)
 
     def submit_many(
-        self, values: Iterable[codec.Value], *, priority: int = 0, delay: float = 0.0,
-        ttl: float | None = None, timeout: float | None = None
+        self, values: Iterable[V], *, priority: int = 0, delay: float = 0.0, ttl: float | None = None,
+        timeout: float | None = None
     ) -> list[int]:
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none.
@@ -1367,7 +1482,7 @@ class WorkQueue(Handle):
     def work(
         self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0,
         timeout: float | None = None
-    ) -> Work:
+    ) -> Work[V]:
         """Iterates over tasks for this worker, with ``for``, until :meth:`Work.close` is called. The worker
         has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
         block for each in a task group to work on several at once.
@@ -1381,7 +1496,7 @@ class WorkQueue(Handle):
 
     def take(
         self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
-    ) -> Task:
+    ) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
         After ``limit`` seconds another worker gets the task, although this one lives, unless it is finished
@@ -1396,7 +1511,7 @@ class WorkQueue(Handle):
 
     def try_take(
         self, *, limit: float | None = None, retry_in: float | None = 1.0, timeout: float | None = None
-    ) -> Task | None:
+    ) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none.
         """
@@ -1405,13 +1520,13 @@ class WorkQueue(Handle):
     def take_many(
         self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0,
         timeout: float | None = None
-    ) -> list[Task]:
+    ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
         order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB.
         """
         return self._obtain(timeout, "take_many", n, limit=limit, retry_in=retry_in)
 
-    def complete_many(self, tasks: Iterable[Task], *, timeout: float | None = None) -> list[bool]:
+    def complete_many(self, tasks: Iterable[Task[V]], *, timeout: float | None = None) -> list[bool]:
         """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
         whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client.
         """
@@ -1447,7 +1562,9 @@ class WorkQueue(Handle):
         """
         return self._call(timeout, "remove", id)
 
-    def get(self, id: int, *, read: ReadLevel | None = None, timeout: float | None = None) -> TaskInfo | None:
+    def get(
+        self, id: int, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> TaskInfo[V] | None:
         """Returns what is known of a task, or None if there is none, for example because it is completed."""
         return self._call(timeout, "get", id, read=read)
 
@@ -1467,20 +1584,22 @@ class WorkQueue(Handle):
         """
         return self._call(timeout, "clear", waiting_only=waiting_only)
 
-    def tasks(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo]:
+    def tasks(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo[V]]:
         """Iterates over all tasks by id, with ``for``, dead letters included. Each page of up to 1,000
         tasks and 256 KiB is read at one moment.
         """
         return self._iterate(timeout, "tasks", read=read)
 
-    def dead_letters(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[TaskInfo]:
+    def dead_letters(
+        self, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Items[TaskInfo[V]]:
         """Like :meth:`tasks`, for those that are not tried any more."""
         return self._iterate(timeout, "dead_letters", read=read)
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``with queue.watch() as events``. A task that is submitted is
         ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
         an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its
@@ -1710,7 +1829,7 @@ class CounterMap(KeyedHandle):
         """
         return self._call(timeout, "compare_and_set", key, old, new)
 
-    def add_many(self, counts: Mapping[Key, int] | Iterable[Key], *, timeout: float | None = None) -> None:
+    def add_many(self, counts: Mapping[Any, int] | Iterable[Key], *, timeout: float | None = None) -> None:
         """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
         ``collections.Counter.update``.
 
@@ -1774,7 +1893,7 @@ class CounterMap(KeyedHandle):
         return self._iterate(timeout, "least_common", limit, read=read)
 
 
-class Multimap(Handle):
+class Multimap(Handle, Generic[V]):
     """Several values for each key, shared by all clients.
 
     A key has each value once, and its values keep the order in which they were put. Keys and values are like
@@ -1813,17 +1932,13 @@ class Multimap(Handle):
     ```
     """
 
-    def get(
-        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> list[codec.Value]:
+    def get(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
         values and 256 KiB are read at one moment; for more, see :meth:`values`.
         """
         return self._call(timeout, "get", key, read=read)
 
-    def values(
-        self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[codec.Value]:
+    def values(self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
         """Iterates with ``for`` over the values of ``key``, in the order in which they were put. Each
         page of up to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing.
@@ -1835,7 +1950,7 @@ class Multimap(Handle):
         return self._call(timeout, "count", key, read=read)
 
     def contains(
-        self, key: Key, value: codec.Value, *, read: ReadLevel | None = None, timeout: float | None = None
+        self, key: Key, value: V, *, read: ReadLevel | None = None, timeout: float | None = None
     ) -> bool:
         """Returns whether ``key`` has ``value``."""
         return self._call(timeout, "contains", key, value, read=read)
@@ -1844,20 +1959,20 @@ class Multimap(Handle):
         """Returns whether ``key`` has any value."""
         return self._call(timeout, "contains_key", key, read=read)
 
-    def put(self, key: Key, value: codec.Value, *, timeout: float | None = None) -> bool:
+    def put(self, key: Key, value: V, *, timeout: float | None = None) -> bool:
         """Adds ``value`` behind the other values of ``key``. Returns False if the key already had it; then
         nothing changes.
         """
         return self._call(timeout, "put", key, value)
 
-    def put_many(self, items: Iterable[tuple[Key, codec.Value]], *, timeout: float | None = None) -> int:
+    def put_many(self, items: Iterable[tuple[Key, V]], *, timeout: float | None = None) -> int:
         """Puts pairs of keys and values in their order, like :meth:`put`, and returns how many were new. A
         command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
         commands may have taken effect.
         """
         return self._call(timeout, "put_many", self._copied(items))
 
-    def remove(self, key: Key, value: codec.Value, *, timeout: float | None = None) -> bool:
+    def remove(self, key: Key, value: V, *, timeout: float | None = None) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
         return self._call(timeout, "remove", key, value)
 
@@ -1865,7 +1980,7 @@ class Multimap(Handle):
         """Removes all values of ``key`` at once, and returns how many it had."""
         return self._call(timeout, "remove_all", key)
 
-    def replace_values(self, key: Key, values: Iterable[codec.Value], *, timeout: float | None = None) -> int:
+    def replace_values(self, key: Key, values: Iterable[V], *, timeout: float | None = None) -> int:
         """Removes all values of ``key``, puts these in their place, and returns how many it had.
 
         That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
@@ -1885,9 +2000,7 @@ class Multimap(Handle):
         """Removes all values of all keys. Each partition is cleared at its own moment."""
         return self._call(timeout, "clear")
 
-    def items(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
         """Iterates with ``for`` over pairs of a key and one of its values. The values of a key come one
         after the other, in their order; the keys in no particular order. Pages are like those of
         :meth:`values`.
@@ -1902,7 +2015,7 @@ class Multimap(Handle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = True, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``with multimap.watch() as events``. Their kinds are:
 
         - ``put``: the key has one more value, ``event.value``.
@@ -1919,7 +2032,7 @@ class Multimap(Handle):
         )
 
 
-class Group(Handle):
+class Group(Handle, Generic[V, M, R]):
     """A group of clients that know each other: for service discovery, and for work among peers.
 
     ``with client.group("web").join("web-1", {"port": 80}) as membership:`` is a member for a
@@ -1952,9 +2065,8 @@ class Group(Handle):
     """
 
     def join(
-        self, id: Key, metadata: codec.Value = None, *, grace: float | None = None,
-        timeout: float | None = None
-    ) -> Membership:
+        self, id: Key, metadata: V | None = None, *, grace: float | None = None, timeout: float | None = None
+    ) -> Membership[V, M, R]:
         """Joins the group and returns the membership, which is held until it is released or its lease is
         lost.
 
@@ -1971,25 +2083,24 @@ class Group(Handle):
         return self._obtain(timeout, "join", id, metadata, grace=grace)
 
     def try_join(
-        self, id: Key, metadata: codec.Value = None, *, grace: float | None = None,
-        timeout: float | None = None
-    ) -> Membership | None:
+        self, id: Key, metadata: V | None = None, *, grace: float | None = None, timeout: float | None = None
+    ) -> Membership[V, M, R] | None:
         """Like :meth:`join`, but returns None if another client is the member ``id``."""
         return self._obtain(timeout, "try_join", id, metadata, grace=grace)
 
     def member(
         self, id: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Member | None:
+    ) -> Member[V] | None:
         """Returns a member, or None if there is none with that id."""
         return self._call(timeout, "member", id, read=read)
 
-    def members(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Member]:
+    def members(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[Member[V]]:
         """Iterates over the members by id, with ``for``. Each page of up to 1,000 members and 256 KiB
         is read at one moment.
         """
         return self._iterate(timeout, "members", read=read)
 
-    def __iter__(self) -> Items[Member]:
+    def __iter__(self) -> Items[Member[V]]:
         """Like :meth:`members`."""
         return self._iterate(None, "__aiter__")
 
@@ -1999,7 +2110,7 @@ class Group(Handle):
         """
         return self._call(timeout, "forget", id)
 
-    def send(self, id: Key, value: codec.Value, *, timeout: float | None = None) -> Reply | None:
+    def send(self, id: Key, value: M, *, timeout: float | None = None) -> Reply[R] | None:
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
         None if there is no such member, or if it leaves before.
 
@@ -2009,14 +2120,14 @@ class Group(Handle):
         """
         return self._call(timeout, "send", id, value)
 
-    def send_any(self, value: codec.Value, *, timeout: float | None = None) -> Reply:
+    def send_any(self, value: M, *, timeout: float | None = None) -> Reply[R]:
         """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
         that has waited longest, and to another one if that leaves before it acknowledges. Waits if there
         is no member.
         """
         return self._call(timeout, "send_any", value)
 
-    def send_all(self, value: codec.Value, *, timeout: float | None = None) -> list[Reply]:
+    def send_all(self, value: M, *, timeout: float | None = None) -> list[Reply[R]]:
         """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
         the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time
         may reach the members in different orders.
@@ -2038,7 +2149,7 @@ class Group(Handle):
         )
 
 
-class SortedMap(Map):
+class SortedMap(Map[V]):
     """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
     (strs by code point). It has all that :class:`Map` has, and finds neighbours, ranges and both ends.
 
@@ -2067,55 +2178,51 @@ class SortedMap(Map):
     ```
     """
 
-    def first(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:
+    def first(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> tuple[Key, V] | None:
         """Returns the first key and its value, or None if the map is empty."""
         return self._call(timeout, "first", read=read)
 
-    def last(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:
+    def last(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> tuple[Key, V] | None:
         """Returns the last key and its value, or None if the map is empty."""
         return self._call(timeout, "last", read=read)
 
     def floor(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:
+    ) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the last one before it; None if there is none."""
         return self._call(timeout, "floor", key, read=read)
 
     def ceiling(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:
+    ) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the first one after it; None if there is none."""
         return self._call(timeout, "ceiling", key, read=read)
 
     def lower(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:
+    ) -> tuple[Key, V] | None:
         """Returns the last entry before ``key``, or None."""
         return self._call(timeout, "lower", key, read=read)
 
     def higher(
         self, key: Key, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> tuple[Key, codec.Value] | None:
+    ) -> tuple[Key, V] | None:
         """Returns the first entry after ``key``, or None."""
         return self._call(timeout, "higher", key, read=read)
 
-    def pop_first(self, *, timeout: float | None = None) -> tuple[Key, codec.Value] | None:
+    def pop_first(self, *, timeout: float | None = None) -> tuple[Key, V] | None:
         """Removes the first entry and returns its key and value, or None if the map is empty. A call that is
         cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
         earlier entry may be added meanwhile.
         """
         return self._call(timeout, "pop_first")
 
-    def pop_last(self, *, timeout: float | None = None) -> tuple[Key, codec.Value] | None:
+    def pop_last(self, *, timeout: float | None = None) -> tuple[Key, V] | None:
         """Removes the last entry and returns it; see :meth:`pop_first`."""
         return self._call(timeout, "pop_last")
 
     def append(
-        self, prefix: str | bytes, value: codec.Value, *, ttl: float | None = None, session: bool = False,
+        self, prefix: str | bytes, value: V, *, ttl: float | None = None, session: bool = False,
         timeout: float | None = None
     ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
@@ -2131,7 +2238,7 @@ class SortedMap(Map):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
@@ -2144,7 +2251,7 @@ class SortedMap(Map):
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    ) -> Items[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
         """
@@ -2154,7 +2261,7 @@ class SortedMap(Map):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Items[Page[tuple[Key, codec.Value]]]:
+    ) -> Items[Page[tuple[Key, V]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later
         one. An empty range has one page.
@@ -2163,9 +2270,7 @@ class SortedMap(Map):
             timeout, "pages", start, end, prefix=prefix, limit=limit, reverse=reverse, read=read
         )
 
-    def items(
-        self, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    def items(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[tuple[Key, V]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self._iterate(timeout, "items", read=read)
 
@@ -2173,7 +2278,7 @@ class SortedMap(Map):
         """Iterates over the keys in order; see :meth:`range`."""
         return self._iterate(timeout, "keys", read=read)
 
-    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[codec.Value]:
+    def values(self, *, read: ReadLevel | None = None, timeout: float | None = None) -> Items[V]:
         """Iterates over the values in the order of their keys; see :meth:`range`."""
         return self._iterate(timeout, "values", read=read)
 
@@ -2493,7 +2598,7 @@ class IdGenerator(Handle):
         return self._call(timeout, "last", read=read)
 
 
-class Log(Handle):
+class Log(Handle, Generic[V]):
     """Entries in the order of their appends, which all clients can read, and read again.
 
     An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
@@ -2528,11 +2633,11 @@ class Log(Handle):
     ```
     """
 
-    def append(self, value: codec.Value, *, timeout: float | None = None) -> int:
+    def append(self, value: V, *, timeout: float | None = None) -> int:
         """Appends an entry and returns its index."""
         return self._call(timeout, "append", value)
 
-    def append_many(self, values: Iterable[codec.Value], *, timeout: float | None = None) -> list[int]:
+    def append_many(self, values: Iterable[V], *, timeout: float | None = None) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
         and 1 MiB, all of them side by side or none.
         """
@@ -2540,20 +2645,20 @@ class Log(Handle):
 
     def get(
         self, index: int, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> LogEntry | None:
+    ) -> LogEntry[V] | None:
         """Returns an entry, or None if it is removed or not there yet."""
         return self._call(timeout, "get", index, read=read)
 
     def read(
         self, from_: int = 0, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[LogEntry]:
+    ) -> Items[LogEntry[V]]:
         """Iterates over the entries from the index ``from_`` to the end, with ``for``. Begins with the
         first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
         meanwhile.
         """
         return self._iterate(timeout, "read", from_, read=read)
 
-    def tail(self, from_: int | None = None, *, timeout: float | None = None) -> Items[LogEntry]:
+    def tail(self, from_: int | None = None, *, timeout: float | None = None) -> Items[LogEntry[V]]:
         """Like :meth:`read`, and goes on with new entries as they are appended. Raises EntriesMissed if it
         reads too slowly, Deleted if the log is deleted while it waits, and Compacted if the cluster is
         restored from a backup.
@@ -2563,7 +2668,7 @@ class Log(Handle):
         """
         return self._iterate(timeout, "tail", from_)
 
-    def consume(self, consumer: str, from_: int = 0, *, timeout: float | None = None) -> Items[LogEntry]:
+    def consume(self, consumer: str, from_: int = 0, *, timeout: float | None = None) -> Items[LogEntry[V]]:
         """Like :meth:`tail`, from the saved position of a consumer; a new one begins at ``from_``.
 
         Asking for the next entry means that the last one is done. The position is saved whenever the consumer
@@ -2627,7 +2732,7 @@ class Log(Handle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``with log.watch() as events``. An entry that is appended is
         ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are
         removed. The options are those of :meth:`Map.watch`.
@@ -2676,7 +2781,7 @@ class Machine(Handle):
         )
 
 
-class Tree(Handle):
+class Tree(Handle, Generic[V]):
     """Nodes by path, such as ``/config/db``, each with a value and any number of children.
 
     A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text without
@@ -2714,7 +2819,7 @@ class Tree(Handle):
     """
 
     def create(
-        self, path: str, value: codec.Value = None, *, recursive: bool = False, session: bool = False,
+        self, path: str, value: V | None = None, *, recursive: bool = False, session: bool = False,
         sequential: bool = False, timeout: float | None = None
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
@@ -2730,9 +2835,7 @@ class Tree(Handle):
             timeout, "create", path, value, recursive=recursive, session=session, sequential=sequential
         )
 
-    def put(
-        self, path: str, value: codec.Value, *, recursive: bool = False, timeout: float | None = None
-    ) -> int:
+    def put(self, path: str, value: V, *, recursive: bool = False, timeout: float | None = None) -> int:
         """Sets the value of a node, or creates the node with it, and returns the value's revision.
         ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
 
@@ -2741,9 +2844,22 @@ class Tree(Handle):
         """
         return self._call(timeout, "put", path, value, recursive=recursive)
 
+    @overload
+    def get(
+        self: Tree[Never], path: str, default: Any = None, *, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> Any: ...
+    @overload
+    def get(
+        self, path: str, default: None = None, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> V | None: ...
+    @overload
+    def get(
+        self, path: str, default: D, *, read: ReadLevel | None = None, timeout: float | None = None
+    ) -> V | D: ...
     def get(
         self, path: str, default: Any = None, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> codec.Value:
+    ) -> Any:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
         are no value.
         """
@@ -2751,7 +2867,7 @@ class Tree(Handle):
 
     def entry(
         self, path: str, *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Entry | None:
+    ) -> Entry[V] | None:
         """Returns the value of a node with its revisions, or None if there is no such node."""
         return self._call(timeout, "entry", path, read=read)
 
@@ -2760,7 +2876,7 @@ class Tree(Handle):
         return self._call(timeout, "contains", path, read=read)
 
     def set(
-        self, path: str, value: codec.Value, *, revision: int | None = None, timeout: float | None = None
+        self, path: str, value: V, *, revision: int | None = None, timeout: float | None = None
     ) -> int | None:
         """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
         value still has it. Returns None if nothing was changed. The node's session stays.
@@ -2789,7 +2905,7 @@ class Tree(Handle):
 
     def nodes(
         self, path: str = "/", *, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[str, codec.Value]]:
+    ) -> Items[tuple[str, V]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
         and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment.
         """
@@ -2807,7 +2923,7 @@ class Tree(Handle):
         self, path: str = "/", *, position: Position | None = None, initial: bool = False,
         previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
         timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches a node and all nodes below it; see :class:`Watch`. The path is
         the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
 
@@ -2820,7 +2936,7 @@ class Tree(Handle):
         )
 
 
-class Kv(Handle):
+class Kv(Handle, Generic[V]):
     """Entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
     revisions, and leases.
 
@@ -2861,10 +2977,25 @@ class Kv(Handle):
     ```
     """
 
+    @overload
+    def get(
+        self: Kv[Never], key: Key, default: Any = None, *, revision: int | None = None,
+        read: ReadLevel | None = None, timeout: float | None = None
+    ) -> Any: ...
+    @overload
+    def get(
+        self, key: Key, default: None = None, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> V | None: ...
+    @overload
+    def get(
+        self, key: Key, default: D, *, revision: int | None = None, read: ReadLevel | None = None,
+        timeout: float | None = None
+    ) -> V | D: ...
     def get(
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> codec.Value:
+    ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision. Raises Unreadable if the stored bytes are no value.
         """
@@ -2873,7 +3004,7 @@ class Kv(Handle):
     def entry(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> KvEntry | None:
+    ) -> KvEntry[V] | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision.
         """
@@ -2887,8 +3018,7 @@ class Kv(Handle):
         return self._call(timeout, "contains", key, revision=revision, read=read)
 
     def put(
-        self, key: Key, value: codec.Value, *, lease: Numbered | int | None = None,
-        timeout: float | None = None
+        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: float | None = None
     ) -> int:
         """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
         entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
@@ -2897,14 +3027,13 @@ class Kv(Handle):
         return self._call(timeout, "put", key, value, lease=lease)
 
     def put_if_absent(
-        self, key: Key, value: codec.Value, *, lease: Numbered | int | None = None,
-        timeout: float | None = None
+        self, key: Key, value: V, *, lease: Numbered | int | None = None, timeout: float | None = None
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return self._call(timeout, "put_if_absent", key, value, lease=lease)
 
     def replace(
-        self, key: Key, value: codec.Value, *, revision: int, lease: Numbered | int | None = None,
+        self, key: Key, value: V, *, revision: int, lease: Numbered | int | None = None,
         timeout: float | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
@@ -2938,7 +3067,7 @@ class Kv(Handle):
         self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
         timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    ) -> Items[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
@@ -2952,7 +3081,7 @@ class Kv(Handle):
     def prefix(
         self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    ) -> Items[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`.
         """
@@ -2964,7 +3093,7 @@ class Kv(Handle):
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[Page[tuple[Key, KvEntry]]]:
+    ) -> Items[Page[tuple[Key, KvEntry[V]]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page.
         """
@@ -2975,7 +3104,7 @@ class Kv(Handle):
 
     def items(
         self, *, revision: int | None = None, read: ReadLevel | None = None, timeout: float | None = None
-    ) -> Items[tuple[Key, codec.Value]]:
+    ) -> Items[tuple[Key, V]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self._iterate(timeout, "items", revision=revision, read=read)
 
@@ -3052,7 +3181,7 @@ class Kv(Handle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
         position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES, timeout: float | None = None
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on; see :class:`Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the
@@ -3408,7 +3537,7 @@ class Term(Held):
         return self._call(timeout, "resign")
 
 
-class Task(Held):
+class Task(Held, Generic[V]):
     """A task that this worker has until it finishes it or loses its lease.
 
     ``with task:`` runs a block and then completes the task. If the block raises an error, the task fails
@@ -3440,7 +3569,7 @@ class Task(Held):
         return self._find().priority
 
     @property
-    def value(self) -> Any:
+    def value(self) -> V:
         """What the task was submitted with; a ``quorate.Unreadable`` if another client sent bytes that are no
                 value.
         """
@@ -3470,7 +3599,7 @@ class Task(Held):
         return self._call(timeout, "extend", limit)
 
 
-class Work(Items[Task]):
+class Work(Items[Task[V]]):
     """The tasks of one worker, from :meth:`WorkQueue.work`: ``for task in queue.work():``.
 
     Call :meth:`close` to stop the worker, for example on SIGTERM: it gets no more tasks. A task that it has
@@ -3510,7 +3639,7 @@ class WriteLock(Acquirer[WriteGrant]):
     """The writing side of a read-write lock: ``with lock.write():`` holds it for a block."""
 
 
-class Membership(Held):
+class Membership(Held, Generic[V, M, R]):
     """The membership of this client, until it leaves or loses its lease.
 
     ``with membership:`` runs a block and then leaves the group. If the lease is lost, ``grant.lost`` is
@@ -3528,13 +3657,13 @@ class Membership(Held):
         """
         return self._call(timeout, "leave")
 
-    def update(self, metadata: codec.Value, *, timeout: float | None = None) -> None:
+    def update(self, metadata: V, *, timeout: float | None = None) -> None:
         """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
         :meth:`leave`, as the methods below do.
         """
         return self._call(timeout, "update", metadata)
 
-    def receive(self, *, timeout: float | None = None) -> Message:
+    def receive(self, *, timeout: float | None = None) -> Message[M]:
         """Waits for the next message to this member or to any, and returns it.
 
         Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes
@@ -3543,14 +3672,14 @@ class Membership(Held):
         """
         return self._call(timeout, "receive")
 
-    def messages(self, *, timeout: float | None = None) -> Items[Message]:
+    def messages(self, *, timeout: float | None = None) -> Items[Message[M]]:
         """Iterates over the messages as :meth:`receive` returns them, with ``for``. Ends when the
         client leaves. It needs no closing.
         """
         return self._iterate(timeout, "messages")
 
     def acknowledge(
-        self, message: Message, reply: codec.Value = None, *, timeout: float | None = None
+        self, message: Message[M], reply: R | None = None, *, timeout: float | None = None
     ) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits.

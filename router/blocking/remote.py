@@ -20,6 +20,7 @@ from quorate.primitives.handles.callers import Entry, OpenBlocks
 from quorate.primitives.handles.gathering import Gathering
 from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.handles.steps import Step, to_step
+from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
@@ -545,7 +546,7 @@ class Items(Remote, Iterator[T]):
         self.close()
 
 
-class Watch(Items[Event]):
+class Watch(Items[Event[V]]):
     """The events of a primitive: ``for event in x.watch(...)``.
 
     Each change comes exactly once, and the changes of one partition in the order in which they happened. The

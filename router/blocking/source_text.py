@@ -16,7 +16,7 @@ def source(node: ast.expr) -> str:
 
 def import_line(module: str, names: list[str]) -> str:
     """An import of names from a module, on several lines if it is long."""
-    ordered = sorted(names, key=lambda name: (not name.isupper(), name))
+    ordered = sorted(names, key=lambda name: (not name.isupper() or len(name) == 1, name))
     line = f"from {module} import {', '.join(ordered)}"
     if len(line) > WIDTH:
         line = "\n".join([f"from {module} import (", *(f"    {name}," for name in ordered), ")"])
@@ -25,15 +25,22 @@ def import_line(module: str, names: list[str]) -> str:
 
 def method(name: str, parameters: list[str], returned: str, text: str, body: str) -> str:
     """A method with its docstring ``text`` and one statement."""
-    head = f"    def {name}({', '.join(parameters)}) -> {returned}:"
-    if len(head) > WIDTH:
-        inside = filled(parameters, 8)
-        head = f"    def {name}(\n{inside}\n    ) -> {returned}:"
+    head = _head(name, parameters, f"{returned}:")
     line = f"        {body}"
     if len(line) > WIDTH:
         start, _, rest = line.partition("(")
         line = f"{start}(\n{filled(_split(rest[:-1]), 12)}\n        )"
     return f"\n{head}\n{text}{line}\n"
+
+
+def overload(name: str, parameters: list[str], returned: str) -> str:
+    """One of the signatures of a method."""
+    return f"\n    @overload\n{_head(name, parameters, f'{returned}: ...')}"
+
+
+def _head(name: str, parameters: list[str], end: str) -> str:
+    head = f"    def {name}({', '.join(parameters)}) -> {end}"
+    return head if len(head) <= WIDTH else f"    def {name}(\n{filled(parameters, 8)}\n    ) -> {end}"
 
 
 def _split(arguments: str) -> list[str]:

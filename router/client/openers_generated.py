@@ -6,14 +6,17 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
 from quorate.primitives.handles.handle import LINEARIZABLE, Handle, ReadLevel
+from quorate.primitives.handles.values import UNTYPED, V
 
 if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
     from quorate.primitives.types.barrier.handle import Barrier
     from quorate.primitives.types.counter.handle import Counter
     from quorate.primitives.types.counter_map.handle import CounterMap
     from quorate.primitives.types.election.handle import Election
     from quorate.primitives.types.etcd.handle import Etcd
-    from quorate.primitives.types.group.handle import Group
+    from quorate.primitives.types.group.handle import Group, M, R
     from quorate.primitives.types.id_generator.handle import IdGenerator
     from quorate.primitives.types.kv.handle import Kv
     from quorate.primitives.types.latch.handle import Latch
@@ -40,13 +43,15 @@ class TypedOpeners:
     open: Callable[..., Handle]
 
     def map(
-        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE
-    ) -> Map:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
+    ) -> Map[V]:
         """The map ``name``; see :class:`~quorate.Map`."""
         return cast(
-            "Map",
-            self.open("map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
+            "Map[V]",
+            self.open(
+                "map", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned, read=read
+            )
         )
 
     def counter(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Counter:
@@ -62,9 +67,12 @@ class TypedOpeners:
             "Lock", self.open("lock", name, namespace=namespace, reentrant=reentrant, delay=delay, read=read)
         )
 
-    def value(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Value:
+    def value(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Value[V]:
         """The value ``name``; see :class:`~quorate.Value`."""
-        return cast("Value", self.open("value", name, namespace=namespace, read=read))
+        return cast("Value[V]", self.open("value", name, namespace=namespace, type=type, read=read))
 
     def set(
         self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
@@ -77,29 +85,37 @@ class TypedOpeners:
         )
 
     def queue(
-        self, name: str, *, namespace: str | None = None, capacity: int | None = None,
-        read: ReadLevel = LINEARIZABLE
-    ) -> Queue:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        capacity: int | None = None, read: ReadLevel = LINEARIZABLE
+    ) -> Queue[V]:
         """The queue ``name``; see :class:`~quorate.Queue`."""
-        return cast("Queue", self.open("queue", name, namespace=namespace, capacity=capacity, read=read))
+        return cast(
+            "Queue[V]",
+            self.open("queue", name, namespace=namespace, type=type, capacity=capacity, read=read)
+        )
 
     def election(
-        self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE
-    ) -> Election:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Election[V]:
         """The election ``name``; see :class:`~quorate.Election`."""
-        return cast("Election", self.open("election", name, namespace=namespace, read=read))
+        return cast("Election[V]", self.open("election", name, namespace=namespace, type=type, read=read))
 
-    def list(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> List:
+    def list(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> List[V]:
         """The list ``name``; see :class:`~quorate.List`."""
-        return cast("List", self.open("list", name, namespace=namespace, read=read))
+        return cast("List[V]", self.open("list", name, namespace=namespace, type=type, read=read))
 
     def work_queue(
-        self, name: str, *, namespace: str | None = None, attempts: int | None = None,
-        read: ReadLevel = LINEARIZABLE
-    ) -> WorkQueue:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        attempts: int | None = None, read: ReadLevel = LINEARIZABLE
+    ) -> WorkQueue[V]:
         """The work queue ``name``; see :class:`~quorate.WorkQueue`."""
         return cast(
-            "WorkQueue", self.open("work_queue", name, namespace=namespace, attempts=attempts, read=read)
+            "WorkQueue[V]",
+            self.open("work_queue", name, namespace=namespace, type=type, attempts=attempts, read=read)
         )
 
     def semaphore(
@@ -130,28 +146,42 @@ class TypedOpeners:
         )
 
     def multimap(
-        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE
-    ) -> Multimap:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
+    ) -> Multimap[V]:
         """The multimap ``name``; see :class:`~quorate.Multimap`."""
         return cast(
-            "Multimap",
-            self.open("multimap", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read)
+            "Multimap[V]",
+            self.open(
+                "multimap", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned,
+                read=read
+            )
         )
 
-    def group(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Group:
+    def group(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        message_type: TypeForm[M] = UNTYPED, reply_type: TypeForm[R] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Group[V, M, R]:
         """The group ``name``; see :class:`~quorate.Group`."""
-        return cast("Group", self.open("group", name, namespace=namespace, read=read))
+        return cast(
+            "Group[V, M, R]",
+            self.open(
+                "group", name, namespace=namespace, type=type, message_type=message_type,
+                reply_type=reply_type, read=read
+            )
+        )
 
     def sorted_map(
-        self, name: str, *, namespace: str | None = None, partitions: int | None = None, pinned: bool = False,
-        read: ReadLevel = LINEARIZABLE
-    ) -> SortedMap:
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE
+    ) -> SortedMap[V]:
         """The sorted map ``name``; see :class:`~quorate.SortedMap`."""
         return cast(
-            "SortedMap",
+            "SortedMap[V]",
             self.open(
-                "sorted_map", name, namespace=namespace, partitions=partitions, pinned=pinned, read=read
+                "sorted_map", name, namespace=namespace, type=type, partitions=partitions, pinned=pinned,
+                read=read
             )
         )
 
@@ -189,9 +219,12 @@ class TypedOpeners:
             "IdGenerator", self.open("id_generator", name, namespace=namespace, block=block, read=read)
         )
 
-    def log(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Log:
+    def log(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Log[V]:
         """The log ``name``; see :class:`~quorate.Log`."""
-        return cast("Log", self.open("log", name, namespace=namespace, read=read))
+        return cast("Log[V]", self.open("log", name, namespace=namespace, type=type, read=read))
 
     def machine(
         self, name: str, *, namespace: str | None = None, kind: type | str | None = None,
@@ -200,13 +233,19 @@ class TypedOpeners:
         """The machine ``name``; see :class:`~quorate.Machine`."""
         return cast("Machine", self.open("machine", name, namespace=namespace, kind=kind, read=read))
 
-    def tree(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Tree:
+    def tree(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Tree[V]:
         """The tree ``name``; see :class:`~quorate.Tree`."""
-        return cast("Tree", self.open("tree", name, namespace=namespace, read=read))
+        return cast("Tree[V]", self.open("tree", name, namespace=namespace, type=type, read=read))
 
-    def kv(self, name: str, *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE) -> Kv:
+    def kv(
+        self, name: str, *, namespace: str | None = None, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE
+    ) -> Kv[V]:
         """The kv ``name``; see :class:`~quorate.Kv`."""
-        return cast("Kv", self.open("kv", name, namespace=namespace, read=read))
+        return cast("Kv[V]", self.open("kv", name, namespace=namespace, type=type, read=read))
 
     def etcd(
         self, name: str = "etcd", *, namespace: str | None = None, read: ReadLevel = LINEARIZABLE

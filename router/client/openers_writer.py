@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from quorate.primitives.registry import TYPES, PrimitiveType, handle
 from quorate.router.blocking.generator import module_of
-from quorate.router.blocking.source_text import method, source
+from quorate.router.blocking.source_text import import_line, method, source
 
 OPENERS: Final = Path(__file__).with_name("openers_generated.py")
 PACKAGE: Final = Path(__file__).resolve().parents[2] / "quorate" / "_names_generated.py"
@@ -27,8 +27,11 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, cast
 
 from quorate.primitives.handles.handle import LINEARIZABLE, Handle, ReadLevel
+from quorate.primitives.handles.values import UNTYPED, V
 
 if TYPE_CHECKING:
+    from typing_extensions import TypeForm
+
 {imports}
 
 class TypedOpeners:
@@ -37,7 +40,7 @@ class TypedOpeners:
     open: Callable[..., Handle]
 '''
 PACKAGE_HEAD: Final = '"""The public names, for type checkers. Do not edit: ``make generated`` writes it."""'
-KNOWN: Final = ("LINEARIZABLE", "ReadLevel")
+KNOWN: Final = ("LINEARIZABLE", "ReadLevel", "TypeForm", "UNTYPED")
 """What options may name besides Python's own types: the generated file imports it."""
 
 
@@ -60,13 +63,21 @@ def opener(found: PrimitiveType) -> str:
         arguments.append(f"{one.arg}={one.arg}")
     noun = found.name.replace("_", " ")
     text = f'        """The {noun} ``name``; see :class:`~quorate.{found.handle}`."""\n'
-    body = f'return cast("{found.handle}", self.open({", ".join(arguments)}))'
-    return method(found.name, parameters, found.handle, text, body)
+    variables = ", ".join(_variables(found))
+    returned = f"{found.handle}[{variables}]" if variables else found.handle
+    body = f'return cast("{returned}", self.open({", ".join(arguments)}))'
+    return method(found.name, parameters, returned, text, body)
+
+
+def _variables(found: PrimitiveType) -> list[str]:
+    """The names of the handle's type variables."""
+    return [one.__name__ for one in getattr(handle(found.name), "__parameters__", ())]
 
 
 def _check_names(found: PrimitiveType, part: ast.expr | None) -> None:
+    known = (*KNOWN, *_variables(found))
     for node in ast.walk(part) if part is not None else ():
-        if isinstance(node, ast.Name) and node.id not in KNOWN and not hasattr(builtins, node.id):
+        if isinstance(node, ast.Name) and node.id not in known and not hasattr(builtins, node.id):
             raise ValueError(
                 f"{found.handle}.__init__ names {node.id}; options may name {', '.join(KNOWN)} and built-ins"
             )
@@ -74,7 +85,10 @@ def _check_names(found: PrimitiveType, part: ast.expr | None) -> None:
 
 def openers() -> str:
     """The module with the methods of all registered types."""
-    imports = sorted(f"    from {found.module} import {found.handle}\n" for found in TYPES)
+    imports = sorted(
+        f"    {import_line(found.module, [found.handle, *(set(_variables(found)) - {'V'})])}\n"
+        for found in TYPES
+    )
     return OPENERS_HEAD.format(imports="".join(imports)) + "".join(opener(found) for found in TYPES)
 
 

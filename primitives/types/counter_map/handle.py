@@ -147,7 +147,7 @@ class CounterMap(KeyedHandle):
         args = [data, check_int64(old, "old"), check_int64(new, "new")]
         return (await self._port.command(self._ref, Op.COMPARE_AND_SET, args, key=data)).code == Code.OK
 
-    async def add_many(self, counts: Mapping[Key, int] | Iterable[Key]) -> None:
+    async def add_many(self, counts: Mapping[Any, int] | Iterable[Key]) -> None:
         """Adds a number to each key of a mapping, or 1 for each element of another iterable, like
         ``collections.Counter.update``.
 

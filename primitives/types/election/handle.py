@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
+from functools import partial
 from types import TracebackType
-from typing import Final, Self
+from typing import Any, Final, Generic, Self
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, QuorateError, Retry, SessionLost, TooLarge
 from quorate.primitives.handles.blocks import Background
@@ -21,6 +24,7 @@ from quorate.primitives.handles.handle import (
 )
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -35,7 +39,6 @@ from quorate.primitives.types.election.machine import (
     Op,
     QueryOp,
 )
-from quorate.primitives.wire.codec import Value, encode_value, read_value
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import Answer
@@ -50,40 +53,40 @@ class Deposed(QuorateError):
 
 
 @dataclass(frozen=True, slots=True)
-class Candidate:
+class Candidate(Generic[V]):
     """A candidate in an election; the leader is one, too."""
 
     id: int
     """Identifies this candidacy: the revision at which it began."""
     session: int
     """The number of the candidate's session in the election's group."""
-    data: Value
+    data: V
     """The data that the candidate campaigned with; a ``quorate.Unreadable`` if the bytes are no value."""
 
 
 @dataclass(frozen=True, slots=True)
-class Leadership:
+class Leadership(Generic[V]):
     """The leader of an election, and the candidates who wait."""
 
-    leader: Candidate | None
+    leader: Candidate[V] | None
     """None if there is no leader."""
     term: int
     """The leader's fencing token, which grows with each leader; 0 if there is no leader."""
-    candidates: tuple[Candidate, ...] = ()
+    candidates: tuple[Candidate[V], ...] = ()
     """The waiting candidates in their order. Only :meth:`Election.leadership` fills it."""
 
 
-_NOBODY: Final = Leadership(None, 0)
+_NOBODY: Final[Leadership] = Leadership(None, 0)
 
 
-def _leadership(value: bytes) -> Leadership:
+def _leadership(codec: Codec, value: bytes) -> Leadership:
     term, session, number = LED_HEAD.unpack_from(value)
-    return Leadership(Candidate(number, session, read_value(value[LED_HEAD.size :])), term)
+    return Leadership(Candidate(number, session, codec.read(value[LED_HEAD.size :])), term)
 
 
-def _stood(content: bytes) -> Candidate:
+def _stood(codec: Codec, content: bytes) -> Candidate:
     session, number = CANDIDATE.unpack_from(content)
-    return Candidate(number, session, read_value(content[CANDIDATE.size :]))
+    return Candidate(number, session, codec.read(content[CANDIDATE.size :]))
 
 
 class Term(Held):
@@ -176,7 +179,11 @@ class _Campaign(Taking):
         return await self._term.__aexit__(kind, error, trace)
 
 
-class Election(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(value=partial(_leadership, codec), kinds={LED: "led", VACANT: "vacant"})
+
+
+class Election(WatchedHandle, Generic[V]):
     """One leader at a time among all clients that campaign. Candidates lead in the order in which they came.
 
     ``async with client.election("name").campaign("node-1") as term:`` waits until this client leads, then
@@ -210,23 +217,27 @@ class Election(WatchedHandle):
 
     TYPE = ElectionMachine.TYPE
     NAME = ElectionMachine.NAME
-    EVENTS = EventShape(value=_leadership, kinds={LED: "led", VACANT: "vacant"})
+    EVENTS = _events(PLAIN)
 
     __slots__ = ("_terms",)
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read)
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
         self._terms: Final[list[Term]] = []
         """The terms won through this handle that may not have ended yet."""
 
-    def campaign(self, data: Value = None) -> AbstractAsyncContextManager[Term]:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    def campaign(self, data: V | None = None) -> AbstractAsyncContextManager[Term]:
         """Campaigns and leads for an ``async with`` block; see :class:`Election`. ``data`` is a value of at
         most 64 KiB that other clients see. Entering the block raises what :meth:`stand` does."""
-        return _Campaign(self, encode_data(data))
+        return _Campaign(self, encode_data(self._codec, data))
 
-    async def stand(self, data: Value = None) -> Term:
+    async def stand(self, data: V | None = None) -> Term:
         """Campaigns without a block: waits until this client leads, and returns the term, which is held until
         it is released or lost. ``campaign`` is this and a block.
 
@@ -234,7 +245,7 @@ class Election(WatchedHandle):
         Overloaded if there are too many candidates. A cancelled call leaves no candidate behind, which may
         take up to a second.
         """
-        return await self._stand(encode_data(data))
+        return await self._stand(encode_data(self._codec, data))
 
     async def _stand(self, data: bytes) -> Term:
         answer = await self._port.command(self._ref, Op.CAMPAIGN, [], data, deferred=True)
@@ -251,12 +262,12 @@ class Election(WatchedHandle):
         not_in_transactions(self._port, "it may end several terms: use resign() of the term")
         return any([await term.release() for term in list(self._terms)])
 
-    async def leader(self, *, read: ReadLevel | None = None) -> Leadership | None:
+    async def leader(self, *, read: ReadLevel | None = None) -> Leadership[V] | None:
         """Returns the leader and its term, or None if there is no leader."""
         answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else _leadership(answer.result)
+        return None if answer is None or answer.code != Code.OK else _leadership(self._codec, answer.result)
 
-    async def leadership(self, *, read: ReadLevel | None = None) -> Leadership:
+    async def leadership(self, *, read: ReadLevel | None = None) -> Leadership[V]:
         """Returns the leader and all waiting candidates in their order. It reads them in pages of up to 1,000
         candidates and 256 KiB, each at one moment."""
         candidates: list[Candidate] = []
@@ -268,20 +279,23 @@ class Election(WatchedHandle):
             (length,) = LENGTH.unpack_from(answer.result)
             page_at = LENGTH.size + length
             rows, more = decode_page(answer.result[page_at:])
-            candidates += [_stood(content) for _, content in rows]
+            candidates += [_stood(self._codec, content) for _, content in rows]
             if not more:
-                found = _leadership(answer.result[LENGTH.size : page_at]) if length else _NOBODY
+                found = _leadership(self._codec, answer.result[LENGTH.size : page_at]) if length else _NOBODY
                 return Leadership(found.leader, found.term, tuple(candidates))
             after = rows[-1][0]
 
-    async def observe(self) -> AsyncGenerator[Leadership, None]:
+    async def observe(self) -> AsyncGenerator[Leadership[V], None]:
         """Yields the current leadership and then every change of it, for ``async for``. ``leader`` is None
         while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises what
         watches do."""
         async with self.watch() as events:
             answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
             known = 0 if answer is None else answer.revision
-            yield _NOBODY if answer is None or answer.code != Code.OK else _leadership(answer.result)
+            if answer is None or answer.code != Code.OK:
+                yield _NOBODY
+            else:
+                yield _leadership(self._codec, answer.result)
             async for event in events:
                 if event.revision > known:
                     yield event.value if event.kind == "led" else _NOBODY
@@ -316,9 +330,9 @@ class Election(WatchedHandle):
         return (await self._port.command(self._ref, op, [number])).code == Code.OK
 
 
-def encode_data(data: Value) -> bytes:
+def encode_data(codec: Codec, data: Any) -> bytes:
     """Encodes a candidate's data. Raises TypeError or TooLarge."""
-    encoded = encode_value(data)
+    encoded = codec.encode(data)
     if len(encoded) > DATA_BYTES_MAX:
         raise TooLarge(f"a candidate's data of {len(encoded)} bytes; at most {DATA_BYTES_MAX} are allowed")
     return encoded

@@ -330,9 +330,9 @@ class Etcd(WatchedHandle):
 def _bytes(text: str | bytes) -> bytes:
     if isinstance(text, str):
         return text.encode()
-    if type(text) is not bytes:
+    if not isinstance(text, bytes):
         raise TypeError(f"keys and values are bytes or texts, not {type(text).__name__}")
-    return text
+    return bytes(text)
 
 
 def _key(key: str | bytes) -> bytes:

@@ -6,14 +6,16 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Generic
+
+from typing_extensions import TypeForm, TypeVar
 
 from quorate.primitives.errors import Code, Deleted, QuorateError, SessionLost, TooLarge
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, Lease, ReadLevel, Taking, together
 from quorate.primitives.handles.holding import Held
 from quorate.primitives.handles.many import Walk
-from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -30,11 +32,16 @@ from quorate.primitives.types.group.machine import (
     QueryOp,
     acknowledged,
 )
-from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.durations import to_ttl_ms
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
 from quorate.primitives.wire.together import shown_name
+
+M = TypeVar("M", default=Any)
+"""The type of messages."""
+R = TypeVar("R", default=Any)
+"""The type of replies."""
 
 SENDS_MAX: Final = 200
 """Messages of one :meth:`Group.send_all` that wait at the same time."""
@@ -45,12 +52,12 @@ class MembershipEnded(QuorateError):
 
 
 @dataclass(frozen=True, slots=True)
-class Member:
+class Member(Generic[V]):
     """A member of a group."""
 
     id: Any
     """Chosen by the client that joined."""
-    metadata: Any
+    metadata: V
     """What the client said about itself, such as its address."""
     session: int
     """The number of the client's session in the Raft group. ``quorate session ls`` shows it."""
@@ -61,44 +68,44 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True)
-class Message:
+class Message(Generic[M]):
     """A message that a member received. Pass it to :meth:`Membership.acknowledge`."""
 
     number: int
     """Identifies the message. It is the same when another member gets the message later."""
-    value: Any
+    value: M
     """What was sent."""
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class Reply(Generic[R]):
     """The acknowledgement of a message."""
 
     id: Any
     """The id of the member that acknowledged it."""
-    value: Any
+    value: R
     """The member's reply, None unless it gave one."""
 
 
-def _member(content: bytes) -> Member:
+def _member(codec: Codec, content: bytes) -> Member:
     _revision, token, session, is_lost, length = SHOWN.unpack_from(content)
     at = SHOWN.size + length
-    return Member(read_key(content[SHOWN.size : at]), read_value(content[at:]), session, token, is_lost)
+    return Member(read_key(content[SHOWN.size : at]), codec.read(content[at:]), session, token, is_lost)
 
 
-def _listed(id: bytes, content: bytes) -> tuple[Member, int]:
-    return _member(content), int(U64.unpack_from(content)[0])
+def _listed(codec: Codec, id: bytes, content: bytes) -> tuple[Member, int]:
+    return _member(codec, content), int(U64.unpack_from(content)[0])
 
 
-def _encode(value: Value, what: str) -> bytes:
+def _encode(codec: Codec, value: Any, what: str) -> bytes:
     """Raises TypeError or TooLarge."""
-    encoded = encode_value(value)
+    encoded = codec.encode(value)
     if len(encoded) > DATA_BYTES_MAX:
         raise TooLarge(f"{what} of {len(encoded)} bytes; at most {DATA_BYTES_MAX} are allowed")
     return encoded
 
 
-class Membership(Held):
+class Membership(Held, Generic[V, M, R]):
     """The membership of this client, until it leaves or loses its lease.
 
     ``async with membership:`` runs a block and then leaves the group. If the lease is lost, the block is
@@ -107,10 +114,11 @@ class Membership(Held):
 
     WHAT = "the membership in"
 
-    __slots__ = ("id",)
+    __slots__ = ("_group", "id")
 
-    def __init__(self, port: ClientPort, ref: Reference, token: int, lease: Lease, id: Key) -> None:
-        super().__init__(port, ref, token, lease)
+    def __init__(self, group: Group[V, M, R], token: int, lease: Lease, id: Key) -> None:
+        super().__init__(group._port, group._ref, token, lease)
+        self._group: Final = group
         self.id: Final = id
         """The member's id."""
 
@@ -122,13 +130,13 @@ class Membership(Held):
     async def _send_release(self) -> Answer:
         return await self._port.command(self._ref, Op.LEAVE, [self.token], carry_on=True)
 
-    async def update(self, metadata: Value) -> None:
+    async def update(self, metadata: V) -> None:
         """Replaces the metadata. Raises SessionLost if the lease is lost, and :class:`MembershipEnded` after
         :meth:`leave`, as the methods below do."""
-        encoded = _encode(metadata, "metadata")
+        encoded = _encode(self._group._codec, metadata, "metadata")
         self._check(await self._port.command(self._ref, Op.UPDATE, [self.token], encoded))
 
-    async def receive(self) -> Message:
+    async def receive(self) -> Message[M]:
         """Waits for the next message to this member or to any, and returns it.
 
         Acknowledge it when it is handled. If this client dies or leaves before, a message to any member goes
@@ -137,17 +145,17 @@ class Membership(Held):
         """
         answer = self._check(await self._port.command(self._ref, Op.RECEIVE, [self.token], deferred=True))
         _token, number = RECEIVED.unpack_from(answer.result)
-        return Message(number, read_value(answer.result[RECEIVED.size :]))
+        return Message(number, self._group._messages.read(answer.result[RECEIVED.size :]))
 
-    def messages(self) -> AsyncIterator[Message]:
+    def messages(self) -> AsyncIterator[Message[M]]:
         """Iterates over the messages as :meth:`receive` returns them, with ``async for``. Ends when the
         client leaves. It needs no closing."""
         return _Messages(self)
 
-    async def acknowledge(self, message: Message, reply: Value = None) -> bool:
+    async def acknowledge(self, message: Message[M], reply: R | None = None) -> bool:
         """Tells the sender that the message is handled, with a reply of at most 64 KiB. Returns False if the
         sender no longer waits."""
-        encoded = _encode(reply, "a reply")
+        encoded = _encode(self._group._replies, reply, "a reply")
         args = [self.token, message.number]
         return (await self._port.command(self._ref, Op.ACKNOWLEDGE, args, encoded)).code == Code.OK
 
@@ -182,7 +190,14 @@ class _Messages(Taking):
             raise StopAsyncIteration from None
 
 
-class Group(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(
+        value=partial(_member, codec), key=read_key, page=QueryOp.PAGE, row=partial(_listed, codec),
+        kinds={JOINED: "joined", UPDATED: "updated", LOST: "lost", LEFT: "left"},
+    )
+
+
+class Group(WatchedHandle, Generic[V, M, R]):
     """A group of clients that know each other: for service discovery, and for work among peers.
 
     ``async with await client.group("web").join("web-1", {"port": 80}) as membership:`` is a member for a
@@ -216,19 +231,25 @@ class Group(WatchedHandle):
 
     TYPE = GroupMachine.TYPE
     NAME = GroupMachine.NAME
-    EVENTS = EventShape(
-        value=_member, key=read_key, kinds={JOINED: "joined", UPDATED: "updated", LOST: "lost", LEFT: "left"},
-        page=QueryOp.PAGE, row=_listed,
-    )
+    EVENTS = _events(PLAIN)
 
-    __slots__ = ()
+    __slots__ = ("_messages", "_replies")
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        message_type: TypeForm[M] = UNTYPED, reply_type: TypeForm[R] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read)
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
+        self._messages: Final = codec_of(message_type)
+        self._replies: Final = codec_of(reply_type)
 
-    async def join(self, id: Key, metadata: Value = None, *, grace: float | None = None) -> Membership:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    async def join(
+        self, id: Key, metadata: V | None = None, *, grace: float | None = None
+    ) -> Membership[V, M, R]:
         """Joins the group and returns the membership, which is held until it is released or its lease is
         lost.
 
@@ -243,7 +264,8 @@ class Group(WatchedHandle):
         A cancelled call leaves no member behind, which may take up to a second.
         """
         not_in_transactions(self._port, "it may wait for the id: use try_join()")
-        encoded, key, grace_ms = _encode(metadata, "metadata"), encode_key(id), to_ttl_ms(grace, "grace")
+        encoded = _encode(self._codec, metadata, "metadata")
+        key, grace_ms = encode_key(id), to_ttl_ms(grace, "grace")
         membership = await self._join(id, key, grace_ms, encoded)
         while membership is None:
             with suppress(Deleted):
@@ -255,33 +277,34 @@ class Group(WatchedHandle):
         return membership
 
     async def try_join(
-        self, id: Key, metadata: Value = None, *, grace: float | None = None
-    ) -> Membership | None:
+        self, id: Key, metadata: V | None = None, *, grace: float | None = None
+    ) -> Membership[V, M, R] | None:
         """Like :meth:`join`, but returns None if another client is the member ``id``."""
-        encoded = _encode(metadata, "metadata")
+        encoded = _encode(self._codec, metadata, "metadata")
         return await self._join(id, encode_key(id), to_ttl_ms(grace, "grace"), encoded)
 
-    async def _join(self, id: Key, key: bytes, grace_ms: int, metadata: bytes) -> Membership | None:
+    async def _join(self, id: Key, key: bytes, grace_ms: int, metadata: bytes) -> Membership[V, M, R] | None:
         answer = await self._port.command(self._ref, Op.JOIN, [key, grace_ms], metadata, deferred=True)
         if answer.code != Code.OK:
             return None
         (token,) = U64.unpack(answer.result)
-        return Membership(self._port, self._ref, token, self._port.lease(self._ref), id)
+        return Membership(self, token, self._port.lease(self._ref), id)
 
-    async def member(self, id: Key, *, read: ReadLevel | None = None) -> Member | None:
+    async def member(self, id: Key, *, read: ReadLevel | None = None) -> Member[V] | None:
         """Returns a member, or None if there is none with that id."""
         key = encode_key(id)
         answer = await self._port.query(self._ref, QueryOp.GET, [key], read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else _member(answer.result)
+        return None if answer is None or answer.code != Code.OK else _member(self._codec, answer.result)
 
-    def members(self, *, read: ReadLevel | None = None) -> AsyncIterator[Member]:
+    def members(self, *, read: ReadLevel | None = None) -> AsyncIterator[Member[V]]:
         """Iterates over the members by id, with ``async for``. Each page of up to 1,000 members and 256 KiB
         is read at one moment."""
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda _, row: _member(row), values=True, read=read or
-            self._read )
+            self._port, self._ref, QueryOp.PAGE, lambda _, row: _member(self._codec, row), values=True,
+            read=read or self._read,
+        )
 
-    def __aiter__(self) -> AsyncIterator[Member]:
+    def __aiter__(self) -> AsyncIterator[Member[V]]:
         """Like :meth:`members`."""
         return self.members()
 
@@ -290,7 +313,7 @@ class Group(WatchedHandle):
         member."""
         return (await self._port.command(self._ref, Op.FORGET, [encode_key(id)])).code == Code.OK
 
-    async def send(self, id: Key, value: Value) -> Reply | None:
+    async def send(self, id: Key, value: M) -> Reply[R] | None:
         """Sends a message of at most 64 KiB to a member, and waits until the member acknowledges it. Returns
         None if there is no such member, or if it leaves before.
 
@@ -299,27 +322,31 @@ class Group(WatchedHandle):
         received is not delivered.
         """
         answer = await self._port.command(
-            self._ref, Op.SEND, [encode_key(id)], _encode(value, "a message"), deferred=True
+            self._ref, Op.SEND, [encode_key(id)], _encode(self._messages, value, "a message"), deferred=True
         )
-        return _reply(answer)
+        return None if answer.code != Code.OK else self._reply(answer)
 
-    async def send_any(self, value: Value) -> Reply:
+    async def send_any(self, value: M) -> Reply[R]:
         """Sends a message to any one member, and waits until a member acknowledges it. It goes to the member
         that has waited longest, and to another one if that leaves before it acknowledges. Waits if there is
         no member."""
         answer = await self._port.command(
-            self._ref, Op.SEND_ANY, [], _encode(value, "a message"), deferred=True
+            self._ref, Op.SEND_ANY, [], _encode(self._messages, value, "a message"), deferred=True
         )
-        return Reply(*_parts(answer))
+        return self._reply(answer)
 
-    async def send_all(self, value: Value) -> list[Reply]:
+    def _reply(self, answer: Answer) -> Reply[R]:
+        id, reply = acknowledged(answer.result)
+        return Reply(read_key(id), self._replies.read(reply))
+
+    async def send_all(self, value: M) -> list[Reply[R]]:
         """Sends a message to every present member, and waits until each has acknowledged it or left. Returns
         the replies. Each member gets a message of its own, 200 at a time, so two calls at the same time may
         reach the members in different orders."""
         not_in_transactions(self._port, "it waits for the members")
-        _encode(value, "a message")
+        _encode(self._messages, value, "a message")
         ids = [member.id async for member in self.members(read=LINEARIZABLE) if not member.is_lost]
-        replies: list[Reply] = []
+        replies: list[Reply[R]] = []
         for at in range(0, len(ids), SENDS_MAX):
             found = await together([partial(self.send, id, value) for id in ids[at : at + SENDS_MAX]])
             replies += [reply for reply in found if reply is not None]
@@ -336,15 +363,6 @@ class Group(WatchedHandle):
         return self._watch(
             position=position, initial=initial, progress=progress, buffer_bytes=buffer_bytes
         )
-
-
-def _parts(answer: Answer) -> tuple[Any, Any]:
-    id, reply = acknowledged(answer.result)
-    return read_key(id), read_value(reply)
-
-
-def _reply(answer: Answer) -> Reply | None:
-    return None if answer.code != Code.OK else Reply(*_parts(answer))
 
 
 publish(Group, Member, Membership, MembershipEnded, Message, Reply)

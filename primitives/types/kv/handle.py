@@ -5,14 +5,17 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, Generic, NamedTuple, Never, TypeVar, overload
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, Compacted
 from quorate.primitives.handles.gathering import beforehand
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.ranges import Bounds, Items, Page, Ranges, refuse_revision_of_missing
-from quorate.primitives.handles.watch import BUFFER_BYTES
+from quorate.primitives.handles.values import PLAIN, UNTYPED, D, V, codec_of
+from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.types.kv.handle_lease import KvLease as KvLease
@@ -28,10 +31,10 @@ from quorate.primitives.types.kv.handle_steps import Put as Put
 from quorate.primitives.types.kv.handle_steps import Remove as Remove
 from quorate.primitives.types.kv.handle_steps import TransactionResult as TransactionResult
 from quorate.primitives.types.kv.handle_steps import decode_result, encode, entry_of, stored_value, value_of
-from quorate.primitives.types.kv.handle_watch import EVENTS, Changes
+from quorate.primitives.types.kv.handle_watch import Changes, event_shape
 from quorate.primitives.types.kv.handle_watch import KeyRange as KeyRange
 from quorate.primitives.types.kv.machine import KvMachine, Op, QueryOp
-from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, equals, has_order, read_key
+from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.durations import to_ttl_ms
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
@@ -52,11 +55,7 @@ class KvHistory(NamedTuple):
     """For how long revisions are kept; None: until :meth:`Kv.compact`."""
 
 
-def _item(key: bytes, row: bytes) -> tuple[Key, Value]:
-    return read_key(key), value_of(row)
-
-
-class Kv(WatchedHandle):
+class Kv(WatchedHandle, Generic[V]):
     """Entries by key, for programs that know etcd: transactions that compare and then write, reads at earlier
     revisions, and leases.
 
@@ -99,20 +98,37 @@ class Kv(WatchedHandle):
 
     TYPE = KvMachine.TYPE
     NAME = KvMachine.NAME
-    EVENTS = EVENTS
+    EVENTS = event_shape(PLAIN)
 
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read)
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
+
+    def _shape(self) -> EventShape:
+        return event_shape(self._codec)
 
     # --- One entry ------------------------------------------------------------------------------------
 
+    @overload
+    async def get(
+        self: Kv[Never], key: Key, default: Any = None, *, revision: int | None = None,
+        read: ReadLevel | None = None,
+    ) -> Any: ...
+    @overload
+    async def get(
+        self, key: Key, default: None = None, *, revision: int | None = None, read: ReadLevel | None = None
+    ) -> V | None: ...
+    @overload
+    async def get(
+        self, key: Key, default: D, *, revision: int | None = None, read: ReadLevel | None = None
+    ) -> V | D: ...
     async def get(
         self, key: Key, default: Any = None, *, revision: int | None = None, read: ReadLevel | None = None
-    ) -> Value:
+    ) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. With ``revision``, as it was at
         that revision. Raises Unreadable if the stored bytes are no value."""
         entry = await self.entry(key, revision=revision, read=read)
@@ -125,14 +141,14 @@ class Kv(WatchedHandle):
 
     async def entry(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None
-    ) -> KvEntry | None:
+    ) -> KvEntry[V] | None:
         """Returns the entry of ``key`` with its revisions and its lease, or None. With ``revision``, as it
         was at that revision."""
         args = [encode_key(key), _revision(revision)]
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
         if answer is None:
             refuse_revision_of_missing(self._ref, revision)
-        return None if answer is None or answer.code != Code.OK else entry_of(answer.result)
+        return None if answer is None or answer.code != Code.OK else entry_of(self._codec, answer.result)
 
     async def contains(
         self, key: Key, *, revision: int | None = None, read: ReadLevel | None = None
@@ -140,18 +156,18 @@ class Kv(WatchedHandle):
         """Returns whether ``key`` has an entry, or had one at ``revision``."""
         return await self.entry(key, revision=revision, read=read) is not None
 
-    async def put(self, key: Key, value: Value, *, lease: Numbered | int | None = None) -> int:
+    async def put(self, key: Key, value: V, *, lease: Numbered | int | None = None) -> int:
         """Sets the entry and returns its new revision. With ``lease``, a :class:`KvLease` or its number, the
         entry is removed when the lease ends; otherwise it stays. Raises CommandRefused if the lease has
         ended."""
         return (await self.transact([], [Put(key, value, lease)])).revision
 
-    async def put_if_absent(self, key: Key, value: Value, *, lease: Numbered | int | None = None) -> bool:
+    async def put_if_absent(self, key: Key, value: V, *, lease: Numbered | int | None = None) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return (await self.transact([Check(key, exists=False)], [Put(key, value, lease)])).held
 
     async def replace(
-        self, key: Key, value: Value, *, revision: int, lease: Numbered | int | None = None
+        self, key: Key, value: V, *, revision: int, lease: Numbered | int | None = None
     ) -> bool:
         """Sets the entry if it still has ``revision``. Returns whether it did."""
         return (await self.transact([Check(key, revision=revision)], [Put(key, value, lease)])).held
@@ -185,25 +201,27 @@ class Kv(WatchedHandle):
         wrong = next((step for step in (*first, *last) if not isinstance(step, AnyStep)), None)
         if wrong is not None:
             raise TypeError(f"a step is a quorate.Put, Remove or Get, not {type(wrong).__name__}")
-        args, body = encode([(check, await self._expected(check)) for check in checks], first, last)
+        expecting = [(check, await self._expected(check)) for check in checks]
+        args, body = encode(self._codec, expecting, first, last)
         answer = await self._port.command(self._ref, Op.TRANSACT, args, body)
         held, results = await completed(self._port, self._ref, args, body, answer)
-        decoded = map(decode_result, first if held else last, results)
+        decoded = map(partial(decode_result, self._codec), first if held else last, results)
         return TransactionResult(held, answer.revision, tuple(decoded))
 
     async def _expected(self, check: Check) -> bytes:
-        """Returns the encoded value that a check expects, if any; or the stored bytes, if they differ from it
-        only in the order of dicts' keys."""
+        """Returns the encoded value that a check expects, if any; or the stored bytes, if they are another
+        form of it."""
         if not isinstance(check, Check):
             raise TypeError(f"a check is a quorate.Check, not {type(check).__name__}")
         if check.value is ...:
             return b""
-        encoded = encode_value(check.value)
-        if has_order(check.value):
+        encoded = self._codec.encode(check.value)
+        if self._codec.has_forms(check.value):
             args = [encode_key(check.key), 0]
             answer = await beforehand(self._port, lambda: self._port.query(self._ref, QueryOp.GET, args))
-            if answer is not None and answer.code == Code.OK and equals(stored_value(answer.result), encoded):
-                return stored_value(answer.result)
+            if answer is not None and answer.code == Code.OK:
+                stored = stored_value(answer.result)
+                return stored if self._codec.matcher(encoded)(stored) else encoded
         return encoded
 
     # --- Ranges ---------------------------------------------------------------------------------------
@@ -211,37 +229,38 @@ class Kv(WatchedHandle):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, revision: int | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:
+    ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
         All entries are shown as they were at one revision: ``revision``, or that of the first answer. They
         are read in pages, so Compacted is raised if that revision is compacted meanwhile."""
-        return Items(self._range(_item, Bounds.between(start, end), revision, limit, reverse, read))
+        return Items(self._range(self._item, Bounds.between(start, end), revision, limit, reverse, read))
 
     def prefix(
         self, prefix: str | bytes, *, revision: int | None = None, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:
+    ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`."""
-        return Items(self._range(_item, Bounds.with_prefix(prefix), revision, limit, reverse, read))
+        return Items(self._range(self._item, Bounds.with_prefix(prefix), revision, limit, reverse, read))
 
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         revision: int | None = None, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None,
-    ) -> AsyncIterator[Page[tuple[Key, KvEntry]]]:
+    ) -> AsyncIterator[Page[tuple[Key, KvEntry[V]]]]:
         """Iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
         All pages show the same revision, ``page.position.revision(0)``. An empty range has one page."""
         bounds = Bounds.chosen(start, end, prefix)
         return self._range(
-            lambda key, row: (read_key(key), entry_of(row)), bounds, revision, limit, reverse, read
+            lambda key, row: (read_key(key), entry_of(self._codec, row)), bounds, revision, limit, reverse,
+            read,
         )
 
     def items(
         self, *, revision: int | None = None, read: ReadLevel | None = None
-    ) -> AsyncIterator[tuple[Key, Value]]:
+    ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self.range(revision=revision, read=read)
 
@@ -250,6 +269,9 @@ class Kv(WatchedHandle):
         return Items(
             self._range(lambda key, _: read_key(key), Bounds(), revision, None, False, read, values=False)
         )
+
+    def _item(self, key: bytes, row: bytes) -> tuple[Key, V]:
+        return read_key(key), value_of(self._codec, row)
 
     def _range(
         self, made: Callable[[bytes, bytes], T], bounds: Bounds, revision: int | None, limit: int | None,
@@ -355,7 +377,7 @@ class Kv(WatchedHandle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, revision: int | None = None,
         position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on; see :class:`~quorate.Watch`.
 
         ``revision`` continues after that revision, such as the one at which you have read; 0 begins with the

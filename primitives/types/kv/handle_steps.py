@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Literal
+from typing import Any, Final, Generic, Literal
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.handles.handle import check_revision
 from quorate.primitives.handles.ranges import Bounds
+from quorate.primitives.handles.values import Codec, V
 from quorate.primitives.public import publish
 from quorate.primitives.types.kv.handle_lease import Numbered, number_of
 from quorate.primitives.types.kv.machine import HEAD, READ_MAX, STEPS_MAX, Step
-from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.codec import Key, Value, encode_key, read_key
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.records import U32, U64
@@ -22,10 +23,10 @@ BEYOND: Final = b"\xff"
 
 
 @dataclass(frozen=True, slots=True)
-class KvEntry:
+class KvEntry(Generic[V]):
     """The value of a key, with its revisions and its lease."""
 
-    value: Value
+    value: V
     """A ``quorate.Unreadable`` if the stored bytes are no value."""
     revision: int
     """The revision of the change that set the value: etcd's ``mod_revision``."""
@@ -37,15 +38,15 @@ class KvEntry:
     """The number of the lease with which the entry ends, or None."""
 
 
-def entry_of(shown: bytes) -> KvEntry:
+def entry_of(codec: Codec, shown: bytes) -> KvEntry:
     """Decodes an entry as the state machine answers it."""
     (revision,), (created, changes, lease) = U64.unpack_from(shown), HEAD.unpack_from(shown, U64.size)
-    return KvEntry(value_of(shown), revision, created, changes, lease or None)
+    return KvEntry(value_of(codec, shown), revision, created, changes, lease or None)
 
 
-def value_of(shown: bytes) -> Any:
+def value_of(codec: Codec, shown: bytes) -> Any:
     """Decodes the value of an entry as the state machine answers it."""
-    return read_value(stored_value(shown))
+    return codec.read(stored_value(shown))
 
 
 def stored_value(shown: bytes) -> bytes:
@@ -148,12 +149,12 @@ _RELATIONS: Final = ("=", "!=", "<", ">")
 
 
 def encode(
-    checks: Iterable[tuple[Check, bytes]], then: Sequence[AnyStep], otherwise: Sequence[AnyStep]
+    codec: Codec, checks: Iterable[tuple[Check, bytes]], then: Sequence[AnyStep], otherwise: Sequence[AnyStep]
 ) -> tuple[list[Any], bytes]:
     """Returns the arguments and the body of a transaction. Each check has the encoded value that it expects,
     if any. Raises TypeError, ValueError or TooLarge."""
     conditions = [part for check, expected in checks for part in _encode_check(check, expected)]
-    steps = [*conditions, *map(_encode_step, (*then, *otherwise))]
+    steps = [*conditions, *[_encode_step(codec, step) for step in (*then, *otherwise)]]
     if len(steps) > STEPS_MAX:
         raise TooLarge(f"a transaction of {len(steps)} checks and steps; at most {STEPS_MAX} are allowed")
     args: list[Any] = [len(conditions), len(then)]
@@ -189,9 +190,9 @@ def _encode_check(check: Check, expected: bytes) -> list[Encoded]:
     return found
 
 
-def _encode_step(step: AnyStep) -> Encoded:
+def _encode_step(codec: Codec, step: AnyStep) -> Encoded:
     if isinstance(step, Put):
-        return Step.PUT, encode_key(step.key), b"", number_of(step.lease), encode_value(step.value)
+        return Step.PUT, encode_key(step.key), b"", number_of(step.lease), codec.encode(step.value)
     if not isinstance(step, Remove | Get):
         raise TypeError(f"{step!r} is no step of its own")
     kind = Step.DELETE if isinstance(step, Remove) else Step.GET
@@ -219,7 +220,7 @@ def results_of(result: bytes) -> tuple[bool, list[bytes]]:
     return result[:1] == b"\x01", results
 
 
-def decode_result(step: AnyStep, data: bytes) -> Any:
+def decode_result(codec: Codec, step: AnyStep, data: bytes) -> Any:
     """Decodes the result of a step."""
     if isinstance(step, Put):
         return None
@@ -227,8 +228,8 @@ def decode_result(step: AnyStep, data: bytes) -> Any:
         return bool(data)
     rows, more = decode_page(data)
     if isinstance(step, Get) and step.key is not None:
-        return entry_of(rows[0][1]) if rows else None
-    return KvPage(tuple([(read_key(key), entry_of(row)) for key, row in rows]), more)
+        return entry_of(codec, rows[0][1]) if rows else None
+    return KvPage(tuple([(read_key(key), entry_of(codec, row)) for key, row in rows]), more)
 
 
 publish(AnyStep, Check, Get, KvEntry, KvPage, Put, Remove, TransactionResult)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import partial
 from types import TracebackType
 from typing import Any, Final
 
@@ -10,12 +11,13 @@ from quorate.primitives.errors import BadPosition, Compacted
 from quorate.primitives.handles.handle import ClientPort
 from quorate.primitives.handles.ranges import refuse_revision_of_missing
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import Codec
 from quorate.primitives.handles.watch import EventShape, StreamEvent, WatchPort
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.versions import RANGE_REMOVED, lost, lost_text, read_range
 from quorate.primitives.types.kv.handle_steps import value_of
 from quorate.primitives.types.kv.machine import HEAD, QueryOp
-from quorate.primitives.wire.codec import Key, encode_key, read_key, read_value
+from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
 from quorate.primitives.wire.together import shown_name
@@ -42,18 +44,21 @@ _BEHIND_TEXT: Final = bytes((encode_key("")[0] + 1,))
 """It follows the keys of the last type."""
 
 
-def _changed(data: bytes) -> Any:
+def _changed(codec: Codec, data: bytes) -> Any:
     """What an event has: the new value, or the range that was removed."""
     if HEAD.unpack_from(data)[1]:  # The number of changes, from 1 on.
-        return read_value(data[HEAD.size :])
+        return codec.read(data[HEAD.size :])
     start, end = read_range(data[HEAD.size :])
     return KeyRange(read_key(start) if start else None, read_key(end) if end < _BEHIND_TEXT else None)
 
 
-EVENTS: Final = EventShape(
-    value=_changed, key=read_key, kinds={RANGE_REMOVED: "range_removed"}, page=QueryOp.PAGE,
-    row=lambda key, row: (value_of(row), U64.unpack_from(row)[0]) if row else None,
-)
+def event_shape(codec: Codec) -> EventShape:
+    """Returns how to decode the events of a key space."""
+    return EventShape(
+        value=partial(_changed, codec), key=read_key, kinds={RANGE_REMOVED: "range_removed"},
+        page=QueryOp.PAGE,
+        row=lambda key, row: (value_of(codec, row), U64.unpack_from(row)[0]) if row else None,
+    )
 
 
 class Changes:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
+from typing import Generic
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import beforehand, check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.handles.many import Walk, fitting
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.types.list.machine import INSERT_MANY_MAX, INSERTED, ListMachine, Op, QueryOp
 from quorate.primitives.types.list.machine_sequence import ITEM_BYTES
-from quorate.primitives.wire.codec import Value, encode_value, equals, has_order, read_value
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
@@ -25,7 +28,14 @@ def _index(data: bytes) -> int:
     return int(U64.unpack(data)[0])
 
 
-class List(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(
+        value=codec.read, key=_index, kinds={INSERTED: "inserted"}, page=QueryOp.PAGE, is_indexed=True,
+        row=lambda _, row: (codec.read(row[ITEM_BYTES:]), int(U64.unpack_from(row)[0])),
+    )
+
+
+class List(WatchedHandle, Generic[V]):
     """Elements by index, shared by all clients.
 
     Elements are values like a map's. Indexes are Python's: from 0, and below 0 from the end. Each call is
@@ -59,34 +69,35 @@ class List(WatchedHandle):
 
     TYPE = ListMachine.TYPE
     NAME = ListMachine.NAME
-    EVENTS = EventShape(
-        value=read_value, key=_index, kinds={INSERTED: "inserted"}, page=QueryOp.PAGE, is_indexed=True,
-        row=lambda _, row: (read_value(row[ITEM_BYTES:]), int(U64.unpack_from(row)[0])),
-    )
+    EVENTS = _events(PLAIN)
 
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read)
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
 
-    async def append(self, value: Value) -> int:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    async def append(self, value: V) -> int:
         """Appends ``value`` and returns the revision of the change."""
-        body = encode_value(value)
+        body = self._codec.encode(value)
         return (await self._port.command(self._ref, Op.APPEND, [len(body)], body)).revision
 
-    async def insert(self, index: int, value: Value) -> int:
+    async def insert(self, index: int, value: V) -> int:
         """Inserts ``value`` before the element at ``index``, like a Python list, and returns the revision of
         the change."""
-        body = encode_value(value)
+        body = self._codec.encode(value)
         args = [check_int64(index, "index"), len(body)]
         return (await self._port.command(self._ref, Op.INSERT, args, body)).revision
 
-    async def extend(self, values: Iterable[Value]) -> None:
+    async def extend(self, values: Iterable[V]) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
         the call fails, the first commands may have taken effect."""
-        encoded = [encode_value(value) for value in values]
+        encoded = [self._codec.encode(value) for value in values]
         start = 0
         while start < len(encoded):
             part = encoded[start : start + INSERT_MANY_MAX]
@@ -96,34 +107,34 @@ class List(WatchedHandle):
             await self._port.command(self._ref, Op.APPEND, lengths, b"".join(part))
             start += len(part)
 
-    async def get(self, index: int, *, read: ReadLevel | None = None) -> Value:
+    async def get(self, index: int, *, read: ReadLevel | None = None) -> V:
         """Returns the element at ``index``. Raises IndexError if there is none."""
         args = [check_int64(index, "index")]
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
         if answer is None or answer.code != Code.OK:
             raise self._no(index)
-        value = read_value(answer.result[ITEM_BYTES:])
+        value: V = self._codec.read(answer.result[ITEM_BYTES:])
         if isinstance(value, Unreadable):
             what = f"the element {index} of the list {self.name!r}"
             raise value.named(what, "set another value, or pop it")
         return value
 
-    async def set(self, index: int, value: Value) -> int:
+    async def set(self, index: int, value: V) -> int:
         """Replaces the element at ``index`` and returns the revision of the change. Raises IndexError if
         there is none."""
         args = [check_int64(index, "index")]
-        answer = await self._port.command(self._ref, Op.SET, args, encode_value(value))
+        answer = await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
         if answer.code != Code.OK:
             raise self._no(index)
         return answer.revision
 
-    async def pop(self, index: int = -1) -> Value:
+    async def pop(self, index: int = -1) -> V:
         """Removes the element at ``index`` and returns it. Raises IndexError if there is none. An element
         whose bytes are no value is removed, too, but Unreadable is raised."""
         answer = await self._port.command(self._ref, Op.REMOVE, [check_int64(index, "index")])
         if answer.code != Code.OK:
             raise self._no(index)
-        value = read_value(answer.result)
+        value: V = self._codec.read(answer.result)
         if isinstance(value, Unreadable):
             raise value.named(f"the element {index} of the list {self.name!r}", "it is removed")
         return value
@@ -131,7 +142,7 @@ class List(WatchedHandle):
     def _no(self, index: int) -> IndexError:
         return IndexError(f"the list {self.name!r} has no element {index}")
 
-    async def remove(self, value: Value) -> bool:
+    async def remove(self, value: V) -> bool:
         """Removes the first element that is ``value``. Returns False if there is none. It searches as
         :meth:`index` does, and searches again if the element moved before it was removed."""
         while True:
@@ -141,7 +152,7 @@ class List(WatchedHandle):
             if (await self._port.command(self._ref, Op.REMOVE, list(found))).code == Code.OK:
                 return True
 
-    async def index(self, value: Value, start: int = 0, *, read: ReadLevel | None = None) -> int | None:
+    async def index(self, value: V, start: int = 0, *, read: ReadLevel | None = None) -> int | None:
         """Returns the index of the first element from ``start`` on that is ``value``, or None. 1, 1.0 and
         True differ; the order of dicts' keys does not matter.
 
@@ -154,10 +165,10 @@ class List(WatchedHandle):
         found = await self._find(value, start, read or self._read)
         return None if found is None else found[0]
 
-    async def _find(self, value: Value, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
+    async def _find(self, value: V, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
         """Returns the index and event id of the first element that is ``value``."""
-        body = encode_value(value)
-        if has_order(value):
+        body = self._codec.encode(value)
+        if self._codec.has_forms(value):
             return await self._search(body, start, read)
         while True:
             answer = await self._port.query(self._ref, QueryOp.FIND, [start], body, read=read)
@@ -168,16 +179,16 @@ class List(WatchedHandle):
                 return start, answer.result[U64.size :]
 
     async def _search(self, value: bytes, start: int, read: ReadLevel) -> tuple[int, bytes] | None:
-        """Like :meth:`_find`, for a value that equals others with dicts' keys in another order."""
+        """Like :meth:`_find`, for a value that may be stored in another form."""
         after = U64.pack(start - 1) if start else b""
-        more = True
+        matches, more = self._codec.matcher(value), True
         while more:
             answer = await self._port.query(self._ref, QueryOp.PAGE, [after, PAGE_ROWS_MAX, True], read=read)
             if answer is None:
                 return None
             rows, more = decode_page(answer.result)
             for after, row in rows:
-                if equals(row[ITEM_BYTES:], value):
+                if matches(row[ITEM_BYTES:]):
                     return _index(after), row[:ITEM_BYTES]
         return None
 
@@ -192,7 +203,7 @@ class List(WatchedHandle):
 
     def slice(
         self, start: int = 0, stop: int | None = None, *, read: ReadLevel | None = None
-    ) -> AsyncIterator[Value]:
+    ) -> AsyncIterator[V]:
         """Iterates with ``async for`` over the elements from ``start`` up to but not including ``stop``
         (None: to the end). Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one
         moment. If other clients insert or remove elements meanwhile, some elements may come twice or not at
@@ -201,19 +212,19 @@ class List(WatchedHandle):
             if check_int64(bound, "an end of a slice") < 0:
                 raise ValueError(f"an end of a slice is not negative, as {bound} is")
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda _, row: read_value(row[ITEM_BYTES:]), values=True,
-            read=read or self._read, after=U64.pack(start - 1) if start else b"",
+            self._port, self._ref, QueryOp.PAGE, lambda _, row: self._codec.read(row[ITEM_BYTES:]),
+            values=True, read=read or self._read, after=U64.pack(start - 1) if start else b"",
             most=None if stop is None else max(stop - start, 0),
         )
 
-    def __aiter__(self) -> AsyncIterator[Value]:
+    def __aiter__(self) -> AsyncIterator[V]:
         """Iterates over all elements; see :meth:`slice`."""
         return self.slice()
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``async with list.watch() as events``. Their kinds are
         ``inserted``, ``put`` (replaced), ``removed`` and ``cleared``; an event's key is the index at that
         moment. The options are those of :meth:`Map.watch`.

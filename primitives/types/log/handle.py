@@ -6,19 +6,22 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, Generic
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, Compacted, QuorateError, Retry, SessionLost, WatchOverflow
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.handles.items import Turns
 from quorate.primitives.handles.many import Walk, fitting, several
-from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.types.log.machine import APPEND_MAX, INFO, TRIMMED, LogMachine, Op, QueryOp
-from quorate.primitives.wire.codec import Value, check_name, encode_value, read_value
+from quorate.primitives.wire.codec import check_name
 from quorate.primitives.wire.durations import to_ms
 from quorate.primitives.wire.events import EventKind
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX, VALUE_BYTES_MAX
@@ -50,12 +53,12 @@ class _Restored(Compacted):
 
 
 @dataclass(frozen=True, slots=True)
-class LogEntry:
+class LogEntry(Generic[V]):
     """An entry of a log."""
 
     index: int
     """Its place in the log, from 0. It never changes."""
-    value: Value
+    value: V
     """A ``quorate.Unreadable`` if the bytes are no value."""
     revision: int
     """The revision of its append."""
@@ -81,25 +84,26 @@ def _number(index: bytes) -> int:
     return int(U64.unpack(index)[0])
 
 
-def _listed(index: bytes, row: bytes) -> tuple[Any, int]:
-    return read_value(row[U64.size :]), int(U64.unpack_from(row)[0])
+def _listed(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
+    return codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])
 
 
 class _Pages:
     """Iterates over the entries from the index ``next`` to the end of the log."""
 
-    __slots__ = ("_cluster", "_follows", "_level", "_may_skip", "_port", "_ref", "_rows", "_turning", "next")
+    __slots__ = ("_cluster", "_codec", "_follows", "_level", "_may_skip", "_port", "_ref", "_rows",
+                 "_turning", "next")
 
     def __init__(
-        self, port: ClientPort, ref: Reference, start: int, level: ReadLevel, *, may_skip: bool,
-        follows: bool = False,
+        self, log: Log, start: int, level: ReadLevel, *, may_skip: bool, follows: bool = False
     ) -> None:
         """``follows``: notices if the cluster is restored from a backup, which has fewer entries. New ones
         then get the indexes of those that were lost."""
         self._follows: Final = follows
         self._cluster = b""
-        self._port: Final = port
-        self._ref: Final = ref
+        self._port: Final = log._port
+        self._ref: Final = log._ref
+        self._codec: Final = log._codec
         self._level: Final = level
         self._may_skip = may_skip
         """Whether entries may be missing before the next one: those before the log's beginning."""
@@ -127,7 +131,7 @@ class _Pages:
         if not self._rows:
             return None
         index, row = self._rows.popleft()
-        value, revision = _listed(index, row)
+        value, revision = _listed(self._codec, index, row)
         self.next = _number(index) + 1
         return LogEntry(self.next - 1, value, revision)
 
@@ -245,7 +249,7 @@ class _Following:
             await log._save(self._consumer, start)
             self._saved = start
         is_reader = self._consumer is None
-        return _Pages(log._port, log._ref, start, LINEARIZABLE, may_skip=is_reader, follows=True)
+        return _Pages(log, start, LINEARIZABLE, may_skip=is_reader, follows=True)
 
     async def _save(self, index: int) -> None:
         if self._consumer is not None and index > self._saved:
@@ -254,7 +258,14 @@ class _Following:
                 self._saved = index
 
 
-class Log(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(
+        value=codec.read, key=_number, kinds={TRIMMED: "trimmed"}, page=QueryOp.PAGE,
+        row=partial(_listed, codec),
+    )
+
+
+class Log(WatchedHandle, Generic[V]):
     """Entries in the order of their appends, which all clients can read, and read again.
 
     An entry has an index, from 0, which never changes. :meth:`read` reads what is there, and :meth:`tail`
@@ -291,26 +302,28 @@ class Log(WatchedHandle):
 
     TYPE = LogMachine.TYPE
     NAME = LogMachine.NAME
-    EVENTS = EventShape(
-        value=read_value, key=_number, kinds={TRIMMED: "trimmed"}, page=QueryOp.PAGE, row=_listed
-    )
+    EVENTS = _events(PLAIN)
 
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read)
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
 
-    async def append(self, value: Value) -> int:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    async def append(self, value: V) -> int:
         """Appends an entry and returns its index."""
-        encoded = encode_value(value)
+        encoded = self._codec.encode(value)
         return _number((await self._port.command(self._ref, Op.APPEND, [len(encoded)], encoded)).result)
 
-    async def append_many(self, values: Iterable[Value]) -> list[int]:
+    async def append_many(self, values: Iterable[V]) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
         and 1 MiB, all of them side by side or none."""
-        encoded = [encode_value(value) for value in several(values, "append_many", "values")]
+        encoded = [self._codec.encode(value) for value in several(values, "append_many", "values")]
         indexes: list[int] = []
         while len(indexes) < len(encoded):
             part = encoded[len(indexes) : len(indexes) + APPEND_MAX]
@@ -321,22 +334,22 @@ class Log(WatchedHandle):
             indexes += range(start, start + len(part))
         return indexes
 
-    async def get(self, index: int, *, read: ReadLevel | None = None) -> LogEntry | None:
+    async def get(self, index: int, *, read: ReadLevel | None = None) -> LogEntry[V] | None:
         """Returns an entry, or None if it is removed or not there yet."""
         args = [_check_index(index), 1]
         answer = await self._port.query(self._ref, QueryOp.READ, args, read=read or self._read)
         rows = [] if answer is None else decode_page(answer.result[2 * U64.size :])[0]
         if not rows or _number(rows[0][0]) != index:
             return None
-        return LogEntry(index, *_listed(*rows[0]))
+        return LogEntry(index, *_listed(self._codec, *rows[0]))
 
-    def read(self, from_: int = 0, *, read: ReadLevel | None = None) -> AsyncIterator[LogEntry]:
+    def read(self, from_: int = 0, *, read: ReadLevel | None = None) -> AsyncIterator[LogEntry[V]]:
         """Iterates over the entries from the index ``from_`` to the end, with ``async for``. Begins with the
         first entry that is left if ``from_`` is removed. Raises EntriesMissed if entries are removed
         meanwhile."""
-        return _Pages(self._port, self._ref, _check_index(from_), read or self._read, may_skip=True)
+        return _Pages(self, _check_index(from_), read or self._read, may_skip=True)
 
-    def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry]:
+    def tail(self, from_: int | None = None) -> AsyncIterator[LogEntry[V]]:
         """Like :meth:`read`, and goes on with new entries as they are appended. Raises EntriesMissed if it
         reads too slowly, Deleted if the log is deleted while it waits, and Compacted if the cluster is
         restored from a backup.
@@ -346,7 +359,7 @@ class Log(WatchedHandle):
         """
         return _Following(self, None if from_ is None else _check_index(from_))
 
-    def consume(self, consumer: str, from_: int = 0) -> AsyncIterator[LogEntry]:
+    def consume(self, consumer: str, from_: int = 0) -> AsyncIterator[LogEntry[V]]:
         """Like :meth:`tail`, from the saved position of a consumer; a new one begins at ``from_``.
 
         Asking for the next entry means that the last one is done. The position is saved whenever the consumer
@@ -420,7 +433,7 @@ class Log(WatchedHandle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``async with log.watch() as events``. An entry that is appended is
         ``put``, with its index as key. ``trimmed`` means that the entries before the event's key are removed.
         The options are those of :meth:`Map.watch`."""

@@ -15,8 +15,24 @@ from quorate.primitives.types.machine.machine_base import StateTable as StateTab
 from quorate.primitives.types.machine.machine_base import command as command
 from quorate.primitives.types.machine.machine_base import query as query
 from quorate.primitives.types.machine.machine_loading import machine_name
-from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.codec import (
+    Key,
+    Value,
+    as_builtins,
+    encode_key,
+    encode_value,
+    read_key,
+    read_value,
+)
 from quorate.primitives.wire.position import Position
+
+
+def _encode(arguments: tuple[Value, ...]) -> bytes:
+    try:
+        return encode_value(list(arguments))
+    except TypeError:
+        pass
+    return encode_value(as_builtins(list(arguments)))
 
 
 class Machine(WatchedHandle):
@@ -61,14 +77,14 @@ class Machine(WatchedHandle):
     async def call(self, command: str, *arguments: Value) -> Any:
         """Runs the command with this name, and returns its result."""
         args: list[Any] = [self._class, self._version, command]
-        answer = await self._port.command(self._ref, Op.CALL, args, encode_value(list(arguments)))
+        answer = await self._port.command(self._ref, Op.CALL, args, _encode(arguments))
         return read_value(answer.result)
 
     async def ask(self, query: str, *arguments: Value, read: ReadLevel | None = None) -> Any:
         """Returns the result of the query with this name, or None if the machine does not exist."""
         args: list[Any] = [self._class, self._version, query]
         answer = await self._port.query(
-            self._ref, QueryOp.ASK, args, encode_value(list(arguments)), read=read or self._read
+            self._ref, QueryOp.ASK, args, _encode(arguments), read=read or self._read
         )
         return None if answer is None or answer.code != Code.OK else read_value(answer.result)
 

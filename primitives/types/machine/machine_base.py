@@ -15,7 +15,7 @@ from quorate.primitives.wire.codec import (
     Key,
     Value,
     decode_value,
-    encode_key,
+    encode_exact_key,
     encode_value,
     read_key,
     read_value,
@@ -85,7 +85,7 @@ class Rows:
     def get(self, key: Key, default: Any = None) -> Value:
         """Returns the value of ``key``, or ``default``."""
         table = self._read()
-        row = None if table is None else table.get(encode_key(key))
+        row = None if table is None else table.get(encode_exact_key(key))
         return default if row is None else decode_value(row)
 
     def __getitem__(self, key: Key) -> Value:
@@ -98,19 +98,19 @@ class Rows:
         return self.get(key, _MISSING) is not _MISSING
 
     def __setitem__(self, key: Key, value: Value) -> None:
-        self._write().put(encode_key(key), encode_value(value))
+        self._write().put(encode_exact_key(key), encode_value(value))
 
     def __delitem__(self, key: Key) -> None:
         if key not in self:
             raise KeyError(key)
-        self._write().delete(encode_key(key))
+        self._write().delete(encode_exact_key(key))
 
     def pop(self, key: Key, default: Any = None) -> Value:
         """Removes ``key`` and returns its value, or ``default``."""
         found = self.get(key, _MISSING)
         if found is _MISSING:
             return default
-        self._write().delete(encode_key(key))
+        self._write().delete(encode_exact_key(key))
         return found
 
     def items(
@@ -120,8 +120,8 @@ class Rows:
         the table meanwhile."""
         table = self._read()
         if table is not None:
-            first = b"" if start is None else encode_key(start)
-            last = None if end is None else encode_key(end)
+            first = b"" if start is None else encode_exact_key(start)
+            last = None if end is None else encode_exact_key(end)
             for key, row in table.scan(first, last, reverse=reverse):
                 yield read_key(key), read_value(row)
 
@@ -255,7 +255,7 @@ class StateMachine:
 
     def emit(self, key: Key, value: Value = None) -> None:
         """Sends an event to all who watch the machine."""
-        self._context().emit(EventKind.PUT, encode_key(key), encode_value(value))
+        self._context().emit(EventKind.PUT, encode_exact_key(key), encode_value(value))
 
     def _context(self) -> Context:
         view = self._view

@@ -6,7 +6,9 @@ import math
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Generic, Never, TypeVar, overload
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, TooLarge, UpgradeNeeded
 from quorate.primitives.handles.callers import OpenBlocks
@@ -23,6 +25,7 @@ from quorate.primitives.handles.handle import (
 from quorate.primitives.handles.holding import Acquirer, BoundEntries, Held, Holder
 from quorate.primitives.handles.many import Walk, everywhere, fetch_many, send_many, several
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import EventShape
 from quorate.primitives.handles.watching import KeyedHandle
 from quorate.primitives.public import publish
@@ -33,14 +36,9 @@ from quorate.primitives.types.map.handle_waiting import KeyWait
 from quorate.primitives.types.map.machine import MISSING, Flag, MapMachine, Op, QueryOp
 from quorate.primitives.wire.codec import (
     Key,
-    Value,
     decode_value,
     encode_key,
-    encode_value,
-    equals,
-    has_order,
     read_key,
-    read_value,
 )
 from quorate.primitives.wire.durations import to_ttl_ms
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
@@ -51,10 +49,10 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(Generic[V]):
     """The value of a key, with its revisions and expiry."""
 
-    value: Value
+    value: V
     """A ``quorate.Unreadable`` if the stored bytes are no value."""
     revision: int
     """The revision of the change that set the value. It only grows."""
@@ -82,40 +80,52 @@ _ANY: Final[Any] = object()
 _HEADER_BYTES: Final = entries.HEADER.size
 
 
-def value_of_row(shown_row: bytes) -> Value:
+def value_of_row(codec: Codec, shown_row: bytes) -> Any:
     """Decodes the value of an entry as queries answer it."""
-    return read_value(shown_row[_HEADER_BYTES:])
+    return codec.read(shown_row[_HEADER_BYTES:])
 
 
-def entry_of_row(shown_row: bytes) -> Entry:
+def entry_of_row(codec: Codec, shown_row: bytes) -> Entry:
     """Decodes an entry as queries answer it."""
     revision, created, expires = entries.HEADER.unpack_from(shown_row)
+    value = value_of_row(codec, shown_row)
     if expires & entries.BOUND_BIT:
-        return Entry(value_of_row(shown_row), revision, created, None, expires & ~entries.BOUND_BIT)
-    return Entry(value_of_row(shown_row), revision, created, expires or None)
+        return Entry(value, revision, created, None, expires & ~entries.BOUND_BIT)
+    return Entry(value, revision, created, expires or None)
 
 
 def _no_int(key: Key) -> TypeError:
     return TypeError(f"the value of {key!r} is no int")
 
 
-def find_order(found: Answer | None, expected: bytes, revision: int | None = None) -> bytes | None:
-    """Returns the stored bytes of the entry ``found`` if they equal the value ``expected`` apart from the
-    order of dicts' keys, and have ``revision``, if given. Otherwise None."""
+def find_form(
+    codec: Codec, found: Answer | None, expected: bytes, revision: int | None = None
+) -> bytes | None:
+    """Returns the stored bytes of the entry ``found`` if they are a form of the value ``expected``, such as
+    one with dicts' keys in another order, and have ``revision``, if given. Otherwise None."""
     if found is None or found.code != Code.OK:
         return None
     if revision is not None and entries.HEADER.unpack_from(found.result)[0] != revision:
         return None
     held = found.result[_HEADER_BYTES:]
-    return held if equals(held, expected) else None
+    return held if codec.matcher(expected)(held) else None
 
 
-class Map(KeyedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(
+        value=codec.read, key=read_key, page=QueryOp.PAGE,
+        row=lambda key, row: (value_of_row(codec, row), entries.HEADER.unpack_from(row)[0]),
+    )
+
+
+class Map(KeyedHandle[V]):
     """Entries by key, shared by all clients.
 
     Keys are str, bytes or int (64-bit), at most 1 KiB; 1 and "1" are different keys. Values are None, bool,
     int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a time zone, at most 1 MiB
     encoded and 16 deep. Anything else raises TypeError, or TooLarge, before it is sent.
+
+    In Python, ``type=`` gives the values a class of your own, such as a dataclass or a pydantic model.
 
     Dicts keep the order of their keys. Where values are compared, that order does not matter, and 1, 1.0 and
     True differ.
@@ -147,24 +157,34 @@ class Map(KeyedHandle):
 
     TYPE = MapMachine.TYPE
     NAME = MapMachine.NAME
-    EVENTS = EventShape(
-        value=read_value, key=read_key, page=QueryOp.PAGE,
-        row=lambda key, row: (value_of_row(row), entries.HEADER.unpack_from(row)[0]),
-    )
+    EVENTS = _events(PLAIN)
 
     __slots__ = ("_bound",)
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
-        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE,
     ) -> None:
         wanted = check_partitions(partitions, pinned)
         config = None if wanted is None else b""
         created = self.PARTITIONS if wanted is None else wanted
-        super().__init__(port, namespace, name, partitions=created, config=config, read=read)
+        super().__init__(
+            port, namespace, name, partitions=created, config=config, read=read, codec=codec_of(type)
+        )
         self._bound: Final = BoundEntries()
 
-    async def get(self, key: Key, default: Any = None, *, read: ReadLevel | None = None) -> Value:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    @overload
+    async def get(
+        self: Map[Never], key: Key, default: Any = None, *, read: ReadLevel | None = None
+    ) -> Any: ...
+    @overload
+    async def get(self, key: Key, default: None = None, *, read: ReadLevel | None = None) -> V | None: ...
+    @overload
+    async def get(self, key: Key, default: D, *, read: ReadLevel | None = None) -> V | D: ...
+    async def get(self, key: Key, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the value of ``key``, or ``default`` if there is no entry. None can be a stored value: pass
         another default, or call :meth:`entry`, to tell the two apart. Raises Unreadable if the stored bytes
         are no value."""
@@ -172,19 +192,19 @@ class Map(KeyedHandle):
         answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
         if answer is None or answer.code != Code.OK:
             return default
-        return self._readable(key, value_of_row(answer.result))
+        return self._readable(key, value_of_row(self._codec, answer.result))
 
-    def _readable(self, key: Key, value: Value) -> Value:
+    def _readable(self, key: Key, value: V) -> V:
         if isinstance(value, Unreadable):
             what = f"the value of {key!r} in the map {self.name!r}"
             raise value.named(what, "put another value, or remove the entry")
         return value
 
-    async def entry(self, key: Key, *, read: ReadLevel | None = None) -> Entry | None:
+    async def entry(self, key: Key, *, read: ReadLevel | None = None) -> Entry[V] | None:
         """Returns the entry of ``key`` with its revisions and expiry, or None."""
         data = encode_key(key)
         answer = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else entry_of_row(answer.result)
+        return None if answer is None or answer.code != Code.OK else entry_of_row(self._codec, answer.result)
 
     async def contains(self, key: Key, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has an entry."""
@@ -193,12 +213,12 @@ class Map(KeyedHandle):
         answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], key=data, read=level)
         return answer is not None and answer.code == Code.OK
 
-    async def put(self, key: Key, value: Value, *, ttl: float | None = None, session: bool = False) -> int:
+    async def put(self, key: Key, value: V, *, ttl: float | None = None, session: bool = False) -> int:
         """Sets the entry and returns its new revision. With ``session``, the entry lives as long as this
         client's session; see :class:`Map`."""
         if session:
             return (await self._put(key, value, ttl, 0, session=True)).revision
-        data, body = encode_key(key), encode_value(value)
+        data, body = encode_key(key), self._codec.encode(value)
         args = [data] if ttl is None else [data, to_ttl_ms(ttl), 0, 0]
         answer = await self._port.command(self._ref, Op.PUT, args, body, key=data)
         if self._bound and answer.code == Code.OK:
@@ -206,20 +226,20 @@ class Map(KeyedHandle):
         return answer.revision
 
     async def get_and_put(
-        self, key: Key, value: Value, *, ttl: float | None = None, session: bool = False
-    ) -> Entry | None:
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False
+    ) -> Entry[V] | None:
         """Sets the entry and returns the one it replaced, or None."""
         answer = await self._put(key, value, ttl, Flag.PREVIOUS, session=session)
-        return entry_of_row(answer.result) if answer.result else None
+        return entry_of_row(self._codec, answer.result) if answer.result else None
 
     async def put_if_absent(
-        self, key: Key, value: Value, *, ttl: float | None = None, session: bool = False
+        self, key: Key, value: V, *, ttl: float | None = None, session: bool = False
     ) -> bool:
         """Sets the entry if there is none. Returns whether it did."""
         return (await self._put(key, value, ttl, Flag.IF_ABSENT, session=session)).code == Code.OK
 
     async def replace(
-        self, key: Key, value: Value, *, revision: int, ttl: float | None = None, session: bool = False
+        self, key: Key, value: V, *, revision: int, ttl: float | None = None, session: bool = False
     ) -> bool:
         """Sets the entry if its value still has ``revision``. Returns whether it did."""
         expected = check_revision(revision)
@@ -227,9 +247,9 @@ class Map(KeyedHandle):
         return answer.code == Code.OK
 
     async def _put(
-        self, key: Key, value: Value, ttl: float | None, flags: int, revision: int = 0, *, session: bool
+        self, key: Key, value: V, ttl: float | None, flags: int, revision: int = 0, *, session: bool
     ) -> Answer:
-        data, body, ttl_ms = encode_key(key), encode_value(value), to_ttl_ms(ttl)
+        data, body, ttl_ms = encode_key(key), self._codec.encode(value), to_ttl_ms(ttl)
         if session:
             if ttl is not None:
                 raise ValueError("an entry lives for a time or with a session, not both")
@@ -253,37 +273,38 @@ class Map(KeyedHandle):
         """Keeps the lease alive for an entry that was bound to the session just now."""
         self._bound.keep(data, self._port.lease(self._ref, key=data))
 
-    async def compare_and_set(self, key: Key, old: Value, new: Value, *, ttl: float | None = None) -> bool:
+    async def compare_and_set(self, key: Key, old: V, new: V, *, ttl: float | None = None) -> bool:
         """Sets the entry to ``new`` if there is one and its value is ``old``. Returns whether it did. Both
         values together may have 1 MiB encoded.
 
         The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
         finds another value, the client reads the entry to be sure, which takes one more round trip."""
-        data, was, body = encode_key(key), encode_value(old), encode_value(new)
+        data, was, body = encode_key(key), self._codec.encode(old), self._codec.encode(new)
         if len(was) + len(body) > VALUE_BYTES_MAX:
             size = len(was) + len(body)
             raise TooLarge(f"two values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed")
-        args = [data, to_ttl_ms(ttl), len(was)]
+        ttl_ms = to_ttl_ms(ttl)
         expected: bytes | None = was
         while expected is not None:
+            args = [data, ttl_ms, len(expected)]
             answer = await self._port.command(self._ref, Op.COMPARE_AND_SET, args, expected + body, key=data)
             if answer.code == Code.OK:
                 self._bound.drop(data)
                 return True
-            expected = await self._find_order(data, old, was)
+            expected = await self._find_form(data, old, was)
         return False
 
-    async def _find_order(
-        self, data: bytes, value: Value, encoded: bytes, revision: int | None = None
+    async def _find_form(
+        self, data: bytes, value: V, encoded: bytes, revision: int | None = None
     ) -> bytes | None:
-        """Returns the entry's own bytes if they differ from those of ``value`` only in the order of dicts'
-        keys, for another attempt. None if the entry has another value."""
-        if not has_order(value):
+        """Returns the entry's own bytes if they are another form of ``value``, for another attempt. None
+        if the entry has another value."""
+        if not self._codec.has_forms(value):
             return None
         found = await self._port.query(self._ref, QueryOp.GET, [data], key=data, read=LINEARIZABLE)
-        return find_order(found, encoded, revision)
+        return find_form(self._codec, found, encoded, revision)
 
-    async def remove(self, key: Key, *, revision: int | None = None, value: Value = _ANY) -> bool:
+    async def remove(self, key: Key, *, revision: int | None = None, value: V = _ANY) -> bool:
         """Removes the entry if there is one. With ``value`` or ``revision``, only if the entry has them.
         Returns whether it did. Dicts are compared as by :meth:`compare_and_set`."""
         data = encode_key(key)
@@ -292,7 +313,7 @@ class Map(KeyedHandle):
         if revision is not None:
             flags, expected = Flag.IF_REVISION, check_revision(revision)
         if value is not _ANY:
-            flags, was = flags | Flag.IF_VALUE, encode_value(value)
+            flags, was = flags | Flag.IF_VALUE, self._codec.encode(value)
         args = [data, flags, expected] if flags else [data]
         body: bytes | None = was
         while body is not None:
@@ -300,10 +321,16 @@ class Map(KeyedHandle):
             if answer.code == Code.OK:
                 self._bound.drop(data)
                 return True
-            body = None if value is _ANY else await self._find_order(data, value, was, revision)
+            body = None if value is _ANY else await self._find_form(data, value, was, revision)
         return False
 
-    async def pop(self, key: Key, default: Any = None) -> Value:
+    @overload
+    async def pop(self: Map[Never], key: Key, default: Any = None) -> Any: ...
+    @overload
+    async def pop(self, key: Key, default: None = None) -> V | None: ...
+    @overload
+    async def pop(self, key: Key, default: D) -> V | D: ...
+    async def pop(self, key: Key, default: Any = None) -> Any:
         """Removes the entry and returns its value, or ``default`` if there is none, at one moment: of several
         callers, one gets the value. If the stored bytes are no value, the entry is removed all the same, and
         Unreadable is raised. A call that is cancelled, or fails without an outcome, may have removed the
@@ -313,7 +340,7 @@ class Map(KeyedHandle):
         if answer.code != Code.OK:
             return default
         self._bound.drop(data)
-        value = value_of_row(answer.result)
+        value = value_of_row(self._codec, answer.result)
         if isinstance(value, Unreadable):
             what = f"the former value of {key!r} in the map {self.name!r}"
             raise value.named(what, "the entry is removed")
@@ -361,12 +388,18 @@ class Map(KeyedHandle):
         """Adds ``n``, which may be negative, to the entry's int and returns the sum. A missing entry counts
         as 0; without ``create`` it raises KeyError. The expiry stays. Raises TypeError if the value is no
         int, and OverflowRefused if the sum is beyond 64 bits; then nothing changes."""
-        data = encode_key(key)
+        data = self._counted(key)
         args = [data, check_int64(n, "n")] if create else [data, check_int64(n, "n"), False]
         answer = await self._port.command(self._ref, Op.INCREMENT, args, key=data)
         if answer.code != Code.OK:
             raise KeyError(key) if answer.result == MISSING else _no_int(key)
         return int(decode_value(answer.result))
+
+    def _counted(self, key: Key) -> bytes:
+        """Encodes the key of an entry that the cluster counts in. Raises TypeError unless ints fit."""
+        if self._codec is not PLAIN:
+            self._codec.encode(1)
+        return encode_key(key)
 
     async def add_once(self, key: Key, member: Key, *, ttl: float | None = None) -> Added:
         """Adds 1 to the entry's int, unless the entry has counted ``member`` before. So it counts the parts
@@ -375,7 +408,7 @@ class Map(KeyedHandle):
         A missing entry counts as 0. With ``ttl``, a new member lets the entry expire that many seconds from
         now; otherwise the expiry stays. The entry forgets its members when it is removed, expires or is put
         again. Raises TypeError if the value is no int."""
-        data = encode_key(key)
+        data = self._counted(key)
         args = [data, encode_key(member), to_ttl_ms(ttl)]
         answer = await self._port.command(self._ref, Op.ADD_ONCE, args, key=data)
         if answer.code != Code.OK:
@@ -385,7 +418,7 @@ class Map(KeyedHandle):
             self._bound.drop(data)
         return added
 
-    async def wait_for(self, keys: Collection[Key]) -> dict[Key, Value]:
+    async def wait_for(self, keys: Collection[Key]) -> dict[Key, V]:
         """Waits until each of these keys has had an entry, and returns the values that it found.
 
         It watches only these keys, and asks nothing meanwhile. For more than 256 keys it watches all that
@@ -395,7 +428,7 @@ class Map(KeyedHandle):
         found = await KeyWait(self._watch, self._entries, missing, needs_all=True).wait()
         return {key: entry.value for key in missing if (entry := found[key]) is not None}
 
-    async def wait_for_change(self, revisions: Mapping[Key, int]) -> dict[Key, Entry | None]:
+    async def wait_for_change(self, revisions: Mapping[Any, int]) -> dict[Key, Entry[V] | None]:
         """Waits until at least one key no longer has the revision that is given for it, where 0 means no
         entry. Returns the keys that it found changed, each with its entry, or None if that is gone.
 
@@ -409,15 +442,28 @@ class Map(KeyedHandle):
         known = {key: check_revision(revision) for key, revision in revisions.items()}
         return await KeyWait(self._watch, self._entries, known, needs_all=False).wait()
 
-    async def _entries(self, keys: list[Key]) -> list[Entry | None]:
+    async def _entries(self, keys: list[Key]) -> list[Entry[V] | None]:
         """The entries of these keys, read after all changes that watches have missed."""
         encoded = [encode_key(key) for key in keys]
         rows = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, LINEARIZABLE)
-        return [None if row is None else entry_of_row(row) for row in rows]
+        return [None if row is None else entry_of_row(self._codec, row) for row in rows]
 
+    @overload
     async def compute(
-        self, key: Key, function: Callable[[Any], Value], default: Any = None, *, ttl: float | None = None
-    ) -> Value:
+        self: Map[Never], key: Key, function: Callable[[Any], Any], default: Any = None, *,
+        ttl: float | None = None,
+    ) -> Any: ...
+    @overload
+    async def compute(
+        self, key: Key, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None
+    ) -> V: ...
+    @overload
+    async def compute(
+        self, key: Key, function: Callable[[V | D], V], default: D, *, ttl: float | None = None
+    ) -> V: ...
+    async def compute(
+        self, key: Key, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None
+    ) -> Any:
         """Sets the entry to ``function`` of its value, or of ``default`` if there is none, and returns the
         new value. If another client changes the entry meanwhile, the function is called again; the entry is
         set once. An error that the function raises is raised here, and nothing changes. Raises Unreadable
@@ -449,27 +495,27 @@ class Map(KeyedHandle):
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )
 
-    async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, Value]:
+    async def get_many(self, keys: Iterable[Key], *, read: ReadLevel | None = None) -> dict[Key, V]:
         """Returns the values of those ``keys`` that have entries. Each page of up to 1,000 keys and 256 KiB
         of one partition is read at one moment."""
         names = list(dict.fromkeys(keys))
         encoded = [encode_key(name) for name in names]
         contents = await fetch_many(self._port, self._ref, QueryOp.GET_MANY, encoded, read or self._read)
         return {
-            name: value_of_row(content)
+            name: value_of_row(self._codec, content)
             for name, content in zip(names, contents, strict=True) if content is not None
         }
 
-    async def put_many(self, items: Mapping[Key, Value], *, ttl: float | None = None) -> None:
+    async def put_many(self, items: Mapping[Any, V], *, ttl: float | None = None) -> None:
         """Sets all these entries, many in one command. A command sets up to 160 entries and 1 MiB of one
         partition, and is atomic. If the call fails, some commands may have taken effect."""
         if not hasattr(items, "values"):
             raise TypeError(f"put_many takes a dict of keys and values, not a {type(items).__name__}")
         encoded = [encode_key(key) for key in items]
-        values = [encode_value(value) for value in items.values()]
+        values = [self._codec.encode(value) for value in items.values()]
         await send_many(self._port, self._ref, Op.PUT_MANY, to_ttl_ms(ttl), encoded, values)
 
-    def cached(self, *, prefix: str | bytes | None = None) -> AbstractAsyncContextManager[CachedMap]:
+    def cached(self, *, prefix: str | bytes | None = None) -> AbstractAsyncContextManager[CachedMap[V]]:
         """Keeps a copy of the entries in this process, which a watch keeps true:
         ``async with map.cached() as entries:``. ``prefix`` limits it to keys of that type with this prefix.
 
@@ -487,19 +533,19 @@ class Map(KeyedHandle):
         """Returns the lock of a key; see :class:`KeyLock`. Does no I/O."""
         return KeyLock(self._port, self._ref, encode_key(key), self._read)
 
-    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, Value]]:
+    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over keys and values with ``async for``, in no particular order. Each page of up to 1,000
         entries and 256 KiB of one partition is read at one moment. An entry that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing."""
-        return self._walk(lambda key, row: (read_key(key), value_of_row(row)), True, read)
+        return self._walk(lambda key, row: (read_key(key), value_of_row(self._codec, row)), True, read)
 
     def keys(self, *, read: ReadLevel | None = None) -> AsyncIterator[Key]:
         """Iterates over the keys; see :meth:`items`."""
         return self._walk(lambda key, row: read_key(key), False, read)
 
-    def values(self, *, read: ReadLevel | None = None) -> AsyncIterator[Value]:
+    def values(self, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates over the values; see :meth:`items`."""
-        return self._walk(lambda key, row: value_of_row(row), True, read)
+        return self._walk(lambda key, row: value_of_row(self._codec, row), True, read)
 
     def _walk(self, made: Callable[[bytes, bytes], T], values: bool, read: ReadLevel | None) -> Walk[T]:
         return Walk(self._port, self._ref, QueryOp.PAGE, made, values=values, read=read or self._read)

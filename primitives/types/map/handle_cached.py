@@ -11,12 +11,13 @@ import anyio
 
 from quorate.primitives.errors import Compacted, Deleted, QuorateError, WatchOverflow
 from quorate.primitives.handles.blocks import Background, BlockScope, block_scope
+from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.handles.watching import Watch
 from quorate.primitives.public import publish
 
 
-class CachedMap(Mapping[Any, Any]):
+class CachedMap(Mapping[Any, V]):
     """The entries of a map in this process, to be read like a dict, without waiting; see
     :meth:`Map.cached`."""
 
@@ -32,7 +33,7 @@ class CachedMap(Mapping[Any, Any]):
         self._error: Exception | None = None
         """Why no change will arrive any more."""
 
-    def _current(self) -> dict[Any, Any]:
+    def _current(self) -> dict[Any, V]:
         """The entries, with all changes that have arrived."""
         if self._error is not None:  # Nothing cancels the block of a thread, or a reader outside the block.
             raise self._error.with_traceback(None)
@@ -75,7 +76,7 @@ class CachedMap(Mapping[Any, Any]):
             finally:
                 self._events = None
 
-    def __getitem__(self, key: Any) -> Any:
+    def __getitem__(self, key: Any) -> V:
         return self._current()[key]
 
     def __contains__(self, key: object) -> bool:

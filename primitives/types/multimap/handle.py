@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import AsyncIterator, Iterable, Mapping
-from typing import Any, Final
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from typing import Any, Final, Generic
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import check_whole
@@ -12,6 +14,7 @@ from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLeve
 from quorate.primitives.handles.items import Turns
 from quorate.primitives.handles.many import Walk, everywhere, fitting, send_many, several
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -24,7 +27,7 @@ from quorate.primitives.types.multimap.machine import (
     place,
     within_place,
 )
-from quorate.primitives.wire.codec import Key, Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.codec import Key, encode_key, read_key
 from quorate.primitives.wire.limits import PAGE_ROWS_MAX, PUT_MANY_MAX, VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_page
 from quorate.primitives.wire.position import Position
@@ -35,19 +38,22 @@ def _key(place: bytes) -> Any:
     return read_key(key_of(place))
 
 
-def _pair(item: tuple[Key, Value]) -> tuple[bytes, bytes]:
+def _pair(codec: Codec, item: tuple[Key, Any]) -> tuple[bytes, bytes]:
     if isinstance(item, (str, bytes, int)):
         raise TypeError(f"put_many takes pairs of a key and a value, not {item!r}")
     key, value = item
-    return encode_key(key), encode_value(value)
+    return encode_key(key), codec.encode_normal(value)
 
 
 class _Values:
     """Iterates over the values of one key, page by page. It needs no closing."""
 
-    __slots__ = ("_after", "_data", "_more", "_port", "_read", "_ref", "_turning", "_values")
+    __slots__ = ("_after", "_data", "_made", "_more", "_port", "_read", "_ref", "_turning", "_values")
 
-    def __init__(self, port: ClientPort, ref: Reference, data: bytes, read: ReadLevel) -> None:
+    def __init__(
+        self, port: ClientPort, ref: Reference, data: bytes, read: ReadLevel, made: Callable[[bytes], Any]
+    ) -> None:
+        self._made: Final = made
         self._port: Final = port
         self._ref: Final = ref
         self._data: Final = data
@@ -60,12 +66,12 @@ class _Values:
     def __aiter__(self) -> _Values:
         return self
 
-    async def __anext__(self) -> Value:
+    async def __anext__(self) -> Any:
         while not self._values:
             async with self._turning:
                 if not self._values:  # Else another task has read the page.
                     await self._turn()
-        return read_value(self._values.popleft())
+        return self._made(self._values.popleft())
 
     async def _turn(self) -> None:
         """Reads the next page."""
@@ -78,7 +84,14 @@ class _Values:
         self._after = rows[-1][0] if rows else b""
 
 
-class Multimap(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(
+        value=codec.read, key=_key, kinds={EMPTIED: "emptied"}, page=QueryOp.PAGE,
+        row=lambda key, row: (codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])),
+    )
+
+
+class Multimap(WatchedHandle, Generic[V]):
     """Several values for each key, shared by all clients.
 
     A key has each value once, and its values keep the order in which they were put. Keys and values are like
@@ -119,31 +132,33 @@ class Multimap(WatchedHandle):
 
     TYPE = MultimapMachine.TYPE
     NAME = MultimapMachine.NAME
-    EVENTS = EventShape(
-        value=read_value, key=_key, kinds={EMPTIED: "emptied"}, page=QueryOp.PAGE,
-        row=lambda key, row: (read_value(row[U64.size :]), int(U64.unpack_from(row)[0])),
-    )
+    EVENTS = _events(PLAIN)
 
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, partitions: int | None = None,
-        pinned: bool = False, read: ReadLevel = LINEARIZABLE,
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        partitions: int | None = None, pinned: bool = False, read: ReadLevel = LINEARIZABLE,
     ) -> None:
         wanted = check_partitions(partitions, pinned)
         config = None if wanted is None else b""
-        super().__init__(port, namespace, name, partitions=wanted, config=config, read=read)
+        super().__init__(
+            port, namespace, name, partitions=wanted, config=config, read=read, codec=codec_of(type)
+        )
 
-    async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[Value]:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    async def get(self, key: Key, *, read: ReadLevel | None = None) -> list[V]:
         """Returns the values of ``key`` in the order in which they were put; none if it has none. Up to 1,000
         values and 256 KiB are read at one moment; for more, see :meth:`values`."""
         return [value async for value in self.values(key, read=read)]
 
-    def values(self, key: Key, *, read: ReadLevel | None = None) -> AsyncIterator[Value]:
+    def values(self, key: Key, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates with ``async for`` over the values of ``key``, in the order in which they were put. Each
         page of up to 1,000 values and 256 KiB is read at one moment. A value that exists throughout comes
         exactly once; one that is put or removed meanwhile may be missing."""
-        return _Values(self._port, self._ref, encode_key(key), read or self._read)
+        return _Values(self._port, self._ref, encode_key(key), read or self._read, self._codec.read)
 
     async def count(self, key: Key, *, read: ReadLevel | None = None) -> int:
         """Returns how many values ``key`` has."""
@@ -151,9 +166,9 @@ class Multimap(WatchedHandle):
         answer = await self._port.query(self._ref, QueryOp.COUNT, [data], key=data, read=read or self._read)
         return 0 if answer is None else int(U64.unpack(answer.result)[0])
 
-    async def contains(self, key: Key, value: Value, *, read: ReadLevel | None = None) -> bool:
+    async def contains(self, key: Key, value: V, *, read: ReadLevel | None = None) -> bool:
         """Returns whether ``key`` has ``value``."""
-        data, body, level = encode_key(key), encode_value(value), read or self._read
+        data, body, level = encode_key(key), self._codec.encode_normal(value), read or self._read
         answer = await self._port.query(self._ref, QueryOp.CONTAINS, [data], body, key=data, read=level)
         return answer is not None and answer.code == Code.OK
 
@@ -161,40 +176,50 @@ class Multimap(WatchedHandle):
         """Returns whether ``key`` has any value."""
         return await self.count(key, read=read) > 0
 
-    async def put(self, key: Key, value: Value) -> bool:
+    async def put(self, key: Key, value: V) -> bool:
         """Adds ``value`` behind the other values of ``key``. Returns False if the key already had it; then
         nothing changes."""
-        data, body = encode_key(key), encode_value(value)
+        data, body = encode_key(key), self._codec.encode_normal(value)
         answer = await self._port.command(self._ref, Op.PUT, [data, len(body)], body, key=data)
         return bool(U32.unpack(answer.result)[0])
 
-    async def put_many(self, items: Iterable[tuple[Key, Value]]) -> int:
+    async def put_many(self, items: Iterable[tuple[Key, V]]) -> int:
         """Puts pairs of keys and values in their order, like :meth:`put`, and returns how many were new. A
         command puts up to 160 values and 1 MiB of one partition, and is atomic. If the call fails, some
         commands may have taken effect."""
         if isinstance(items, Mapping):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
-        pairs = [_pair(item) for item in items]
+        pairs = [_pair(self._codec, item) for item in items]
         keys, values = [key for key, _ in pairs], [value for _, value in pairs]
         answers = await send_many(self._port, self._ref, Op.PUT, None, keys, values)
         return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
 
-    async def remove(self, key: Key, value: Value) -> bool:
+    async def remove(self, key: Key, value: V) -> bool:
         """Removes ``value`` from ``key``. Returns False if the key did not have it."""
-        data, body = encode_key(key), encode_value(value)
+        data, body = encode_key(key), self._codec.encode_normal(value)
+        if await self._remove(data, body):
+            return True
+        if self._codec is not PLAIN and self._codec.has_forms(value):
+            matches = self._codec.matcher(body)  # Another program may have stored it in another form.
+            async for stored in _Values(self._port, self._ref, data, LINEARIZABLE, bytes):
+                if matches(stored) and await self._remove(data, stored):
+                    return True
+        return False
+
+    async def _remove(self, data: bytes, body: bytes) -> bool:
         return (await self._port.command(self._ref, Op.REMOVE, [data], body, key=data)).code == Code.OK
 
     async def remove_all(self, key: Key) -> int:
         """Removes all values of ``key`` at once, and returns how many it had."""
         return await self.replace_values(key, ())
 
-    async def replace_values(self, key: Key, values: Iterable[Value]) -> int:
+    async def replace_values(self, key: Key, values: Iterable[V]) -> int:
         """Removes all values of ``key``, puts these in their place, and returns how many it had.
 
         That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
         :meth:`put_many`; if the call fails, some may be missing."""
         values = several(values, "replace_values", "values")
-        data, encoded = encode_key(key), [encode_value(value) for value in values]
+        data, encoded = encode_key(key), [self._codec.encode_normal(value) for value in values]
         end = min(PUT_MANY_MAX, len(encoded))
         end = fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
         check_whole(self._port, end, len(encoded))
@@ -229,13 +254,13 @@ class Multimap(WatchedHandle):
             self._port, self._ref, lambda p: self._port.command(self._ref, Op.CLEAR, [], partition=p)
         )
 
-    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, Value]]:
+    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, V]]:
         """Iterates with ``async for`` over pairs of a key and one of its values. The values of a key come one
         after the other, in their order; the keys in no particular order. Pages are like those of
         :meth:`values`."""
         return Walk(
             self._port, self._ref, QueryOp.PAGE,
-            lambda place, row: (_key(place), read_value(row[U64.size :])), values=True,
+            lambda place, row: (_key(place), self._codec.read(row[U64.size :])), values=True,
             read=read or self._read,
         )
 
@@ -250,7 +275,7 @@ class Multimap(WatchedHandle):
         self, key: Key | None = None, *, prefix: str | bytes | None = None, position: Position | None = None,
         initial: bool = False, previous: bool = True, progress: bool = False,
         buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``async with multimap.watch() as events``. Their kinds are:
 
         - ``put``: the key has one more value, ``event.value``.

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, Generic, Never, overload
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, Overloaded
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.handles.many import Walk, fitting
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.types.queue.machine import OFFER_MANY_MAX, Op, QueryOp, QueueMachine
-from quorate.primitives.wire.codec import Value, encode_value, read_value
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64
@@ -33,11 +36,15 @@ def _number(index: bytes) -> int:
     return int(U64.unpack(index)[0])
 
 
-def _listed(index: bytes, row: bytes) -> tuple[Any, int]:
-    return read_value(row[U64.size :]), int(U64.unpack_from(row)[0])
+def _listed(codec: Codec, index: bytes, row: bytes) -> tuple[Any, int]:
+    return codec.read(row[U64.size :]), int(U64.unpack_from(row)[0])
 
 
-class Queue(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(value=codec.read, key=_number, page=QueryOp.PAGE, row=partial(_listed, codec))
+
+
+class Queue(WatchedHandle, Generic[V]):
     """A first-in, first-out queue shared by all clients. Each element is delivered to one of them.
 
     Elements are values like a map's. ``capacity`` (from 1) limits their number if it is given when the
@@ -79,32 +86,35 @@ class Queue(WatchedHandle):
     TYPE = QueueMachine.TYPE
     NAME = QueueMachine.NAME
     SETTING = "capacity"
-    EVENTS = EventShape(value=read_value, key=_number, page=QueryOp.PAGE, row=_listed)
+    EVENTS = _events(PLAIN)
 
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, capacity: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        capacity: int | None = None, read: ReadLevel = LINEARIZABLE,
     ) -> None:
         if capacity is not None and check_int64(capacity, "capacity") < 1:
             raise ValueError(f"a queue's capacity is from 1, not {capacity}")
         config = None if capacity is None else U64.pack(capacity)
-        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read, codec=codec_of(type))
 
-    async def offer(self, value: Value) -> int:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    async def offer(self, value: V) -> int:
         """Appends an element and returns the revision of the change. Raises :class:`QueueFull` at
         capacity."""
-        answer = await self._port.command(self._ref, Op.OFFER, [], encode_value(value))
+        answer = await self._port.command(self._ref, Op.OFFER, [], self._codec.encode(value))
         if answer.code != Code.OK:
             raise self._full(0)
         return answer.revision
 
-    async def offer_many(self, values: Iterable[Value]) -> None:
+    async def offer_many(self, values: Iterable[V]) -> None:
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
         side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
         how many elements were appended before."""
-        encoded = [encode_value(value) for value in values]
+        encoded = [self._codec.encode(value) for value in values]
         start = 0
         while start < len(encoded):
             end = min(start + OFFER_MANY_MAX, len(encoded))
@@ -121,18 +131,24 @@ class Queue(WatchedHandle):
         text = f"the queue {self.name!r} has no room for more; offer again when elements were taken"
         return QueueFull(text, offered)
 
-    async def poll(self, default: Any = None) -> Value:
+    @overload
+    async def poll(self: Queue[Never], default: Any = None) -> Any: ...
+    @overload
+    async def poll(self, default: None = None) -> V | None: ...
+    @overload
+    async def poll(self, default: D) -> V | D: ...
+    async def poll(self, default: Any = None) -> Any:
         """Removes the first element and returns it, or ``default`` if there is none."""
         answer = await self._port.command(self._ref, Op.POLL, [], deferred=True)
         return self._taken(answer.result) if answer.code == Code.OK else default
 
-    def _taken(self, result: bytes) -> Value:
-        value = read_value(result[U64.size :])
+    def _taken(self, result: bytes) -> V:
+        value: V = self._codec.read(result[U64.size :])
         if isinstance(value, Unreadable):
             raise value.named(f"an element taken from the queue {self.name!r}", "it is removed")
         return value
 
-    async def take(self) -> Value:
+    async def take(self) -> V:
         """Removes the first element and returns it; waits for one if the queue is empty. Waiting callers are
         served in the order of their calls.
 
@@ -142,12 +158,18 @@ class Queue(WatchedHandle):
         answer = await self._port.command(self._ref, Op.TAKE, [], deferred=True)
         return self._taken(answer.result)
 
-    async def peek(self, default: Any = None, *, read: ReadLevel | None = None) -> Value:
+    @overload
+    async def peek(self: Queue[Never], default: Any = None, *, read: ReadLevel | None = None) -> Any: ...
+    @overload
+    async def peek(self, default: None = None, *, read: ReadLevel | None = None) -> V | None: ...
+    @overload
+    async def peek(self, default: D, *, read: ReadLevel | None = None) -> V | D: ...
+    async def peek(self, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the first element without removing it, or ``default`` if there is none."""
         answer = await self._port.query(self._ref, QueryOp.PEEK, [], read=read or self._read)
         if answer is None or answer.code != Code.OK:
             return default
-        value = read_value(answer.result[U64.size :])
+        value: V = self._codec.read(answer.result[U64.size :])
         if isinstance(value, Unreadable):
             raise value.named(f"the first element of the queue {self.name!r}", "poll it to remove it")
         return value
@@ -162,22 +184,22 @@ class Queue(WatchedHandle):
         is cancelled."""
         await self._port.command(self._ref, Op.CLEAR, [])
 
-    def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[Value]:
+    def elements(self, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates over the elements in their order, with ``async for``, and leaves them in the queue. Each
         page of up to 1,000 elements and 256 KiB is read at one moment."""
         return Walk(
-            self._port, self._ref, QueryOp.PAGE, lambda _, row: read_value(row[U64.size :]), values=True,
-            read=read or self._read,
+            self._port, self._ref, QueryOp.PAGE, lambda _, row: self._codec.read(row[U64.size :]),
+            values=True, read=read or self._read,
         )
 
-    def __aiter__(self) -> AsyncIterator[Value]:
+    def __aiter__(self) -> AsyncIterator[V]:
         """Like :meth:`elements`."""
         return self.elements()
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``async with queue.watch() as events``. An element that is offered
         or returned is ``put``, one that is polled or taken is ``removed``; ``cleared`` means all. An event's
         key is the element's index, which grows along the queue. The options are those of

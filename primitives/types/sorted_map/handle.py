@@ -10,11 +10,12 @@ from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ReadLevel, together
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges, append, find_end, pop_end
 from quorate.primitives.handles.ranges import Page as Page
+from quorate.primitives.handles.values import V
 from quorate.primitives.public import publish
 from quorate.primitives.replicated.sorted_entries import Flag
 from quorate.primitives.types.map.handle import Map, value_of_row
 from quorate.primitives.types.sorted_map.machine import SortedMapMachine
-from quorate.primitives.wire.codec import Key, Value, decode_key, encode_value, read_key
+from quorate.primitives.wire.codec import Key, decode_key, read_key
 from quorate.primitives.wire.durations import to_ttl_ms
 
 T = TypeVar("T")
@@ -25,11 +26,7 @@ def _key(key: bytes, row: bytes) -> Key:
     return found
 
 
-def _item(key: bytes, row: bytes) -> tuple[Key, Value]:
-    return read_key(key), value_of_row(row)
-
-
-class SortedMap(Map):
+class SortedMap(Map[V]):
     """A map whose entries are in the order of their keys: ints, then bytes, then strs, each in its own order
     (strs by code point). It has all that :class:`Map` has, and finds neighbours, ranges and both ends.
 
@@ -64,55 +61,58 @@ class SortedMap(Map):
 
     __slots__ = ()
 
-    async def first(self, *, read: ReadLevel | None = None) -> tuple[Key, Value] | None:
+    async def first(self, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the first key and its value, or None if the map is empty."""
         return await self._end(Bounds(), False, read)
 
-    async def last(self, *, read: ReadLevel | None = None) -> tuple[Key, Value] | None:
+    async def last(self, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the last key and its value, or None if the map is empty."""
         return await self._end(Bounds(), True, read)
 
-    async def floor(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, Value] | None:
+    async def floor(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the last one before it; None if there is none."""
         return await self._end(Bounds.beside(key, below=True, itself=True), True, read)
 
-    async def ceiling(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, Value] | None:
+    async def ceiling(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the entry of ``key``, or else the first one after it; None if there is none."""
         return await self._end(Bounds.beside(key, below=False, itself=True), False, read)
 
-    async def lower(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, Value] | None:
+    async def lower(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the last entry before ``key``, or None."""
         return await self._end(Bounds.beside(key, below=True, itself=False), True, read)
 
-    async def higher(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, Value] | None:
+    async def higher(self, key: Key, *, read: ReadLevel | None = None) -> tuple[Key, V] | None:
         """Returns the first entry after ``key``, or None."""
         return await self._end(Bounds.beside(key, below=False, itself=False), False, read)
 
     async def _end(
         self, bounds: Bounds, last: bool, read: ReadLevel | None
-    ) -> tuple[Key, Value] | None:
+    ) -> tuple[Key, V] | None:
         level = read or self._read
         row = await find_end(self._port, self._ref, bounds, last=last, values=True, read=level)
-        return None if row is None else _item(*row)
+        return None if row is None else self._item(*row)
 
-    async def pop_first(self) -> tuple[Key, Value] | None:
+    def _item(self, key: bytes, row: bytes) -> tuple[Key, V]:
+        return read_key(key), value_of_row(self._codec, row)
+
+    async def pop_first(self) -> tuple[Key, V] | None:
         """Removes the first entry and returns its key and value, or None if the map is empty. A call that is
         cancelled, or fails without an outcome, may have removed the entry. With several partitions, an
         earlier entry may be added meanwhile."""
         row = await pop_end(self._port, self._ref, last=False)
         return None if row is None else self._popped(row)
 
-    async def pop_last(self) -> tuple[Key, Value] | None:
+    async def pop_last(self) -> tuple[Key, V] | None:
         """Removes the last entry and returns it; see :meth:`pop_first`."""
         row = await pop_end(self._port, self._ref, last=True)
         return None if row is None else self._popped(row)
 
-    def _popped(self, row: tuple[bytes, bytes]) -> tuple[Key, Value]:
+    def _popped(self, row: tuple[bytes, bytes]) -> tuple[Key, V]:
         self._bound.drop(row[0])
-        return _item(*row)
+        return self._item(*row)
 
     async def append(
-        self, prefix: str | bytes, value: Value, *, ttl: float | None = None, session: bool = False
+        self, prefix: str | bytes, value: V, *, ttl: float | None = None, session: bool = False
     ) -> Key:
         """Adds an entry with a new key, and returns the key: ``prefix`` and a number of 16 digits, as in
         ``job-0000000000000042``. Numbers only grow and are never used again, so the entries of a prefix are
@@ -125,7 +125,7 @@ class SortedMap(Map):
         if session and ttl is not None:
             raise ValueError("an entry lives for a time or with a session, not both")
         more = [to_ttl_ms(ttl), flags]
-        key = await append(self._port, self._ref, prefix, more, encode_value(value), deferred=session)
+        key = await append(self._port, self._ref, prefix, more, self._codec.encode(value), deferred=session)
         if session:
             self._keep(key)
         return decode_key(key)
@@ -133,34 +133,34 @@ class SortedMap(Map):
     def range(
         self, start: Key | None = None, end: Key | None = None, *, limit: int | None = None,
         reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:
+    ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over keys and values from ``start`` to before ``end``, in order, with ``async for``. None
         is no bound. ``limit`` is the most entries to return. ``reverse`` begins with the last one.
 
         Entries are read in pages of up to 1,000 entries and 256 KiB, each at one moment; :meth:`pages` shows
         them with their positions. An entry that exists throughout comes exactly once. Raises Deleted if the
         map is deleted meanwhile."""
-        return Items(self._range(_item, Bounds.between(start, end), limit, reverse, read))
+        return Items(self._range(self._item, Bounds.between(start, end), limit, reverse, read))
 
     def prefix(
         self, prefix: str | bytes, *, limit: int | None = None, reverse: bool = False,
         read: ReadLevel | None = None,
-    ) -> AsyncIterator[tuple[Key, Value]]:
+    ) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over the entries whose keys begin with ``prefix`` and are of its type, like
         :meth:`range`."""
-        return Items(self._range(_item, Bounds.with_prefix(prefix), limit, reverse, read))
+        return Items(self._range(self._item, Bounds.with_prefix(prefix), limit, reverse, read))
 
     def pages(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,
         limit: int | None = None, reverse: bool = False, read: ReadLevel | None = None,
-    ) -> AsyncIterator[Page[tuple[Key, Value]]]:
+    ) -> AsyncIterator[Page[tuple[Key, V]]]:
         """Iterates over the pages of a range, or of a prefix. Each page has the ``items`` and the
         ``position`` at which it shows the map: all changes of every partition up to there, and no later one.
         An empty range has one page."""
         bounds = Bounds.chosen(start, end, prefix)
-        return self._range(_item, bounds, limit, reverse, read)
+        return self._range(self._item, bounds, limit, reverse, read)
 
-    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, Value]]:
+    def items(self, *, read: ReadLevel | None = None) -> AsyncIterator[tuple[Key, V]]:
         """Iterates over all keys and values in order; see :meth:`range`."""
         return self.range(read=read)
 
@@ -168,9 +168,9 @@ class SortedMap(Map):
         """Iterates over the keys in order; see :meth:`range`."""
         return Items(self._range(_key, Bounds(), None, False, read, values=False))
 
-    def values(self, *, read: ReadLevel | None = None) -> AsyncIterator[Value]:
+    def values(self, *, read: ReadLevel | None = None) -> AsyncIterator[V]:
         """Iterates over the values in the order of their keys; see :meth:`range`."""
-        return Items(self._range(lambda _, row: value_of_row(row), Bounds(), None, False, read))
+        return Items(self._range(lambda _, row: value_of_row(self._codec, row), Bounds(), None, False, read))
 
     async def count(
         self, start: Key | None = None, end: Key | None = None, *, prefix: str | bytes | None = None,

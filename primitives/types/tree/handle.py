@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Any, Final
+from typing import Any, Final, Generic, Never, overload
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, QuorateError, Retry
 from quorate.primitives.handles.gathering import not_in_transactions
@@ -11,6 +13,7 @@ from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLeve
 from quorate.primitives.handles.holding import BoundEntries
 from quorate.primitives.handles.many import Walk
 from quorate.primitives.handles.ranges import Bounds, Items, Ranges
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -27,7 +30,7 @@ from quorate.primitives.types.tree.machine import (
     TreeMachine,
     behind,
 )
-from quorate.primitives.wire.codec import Value, encode_key, encode_value, read_key, read_value
+from quorate.primitives.wire.codec import encode_key, read_key
 from quorate.primitives.wire.position import Position
 from quorate.primitives.wire.records import U64, Answer
 from quorate.primitives.wire.unreadable import Unreadable
@@ -47,7 +50,7 @@ class HasChildren(QuorateError):
 
 def _encoded(path: str) -> bytes:
     """The key of a path; ``/`` is the top."""
-    if type(path) is not str:
+    if not isinstance(path, str):
         raise TypeError(f"a path is a str, not {type(path).__name__}")
     names = path[1:].split("/") if path != "/" else []
     if path[:1] != "/" or not all(names) or "\0" in path or "." in names or ".." in names:
@@ -69,7 +72,14 @@ def _decoded(key: bytes) -> Any:
     return names if isinstance(names, Unreadable) else "/" + names[:-1].replace("\0", "/")
 
 
-class Tree(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(
+        value=codec.read, key=_decoded, page=QueryOp.PAGE,
+        row=lambda key, row: (value_of_row(codec, row), HEADER.unpack_from(row)[0]),
+    )
+
+
+class Tree(WatchedHandle, Generic[V]):
     """Nodes by path, such as ``/config/db``, each with a value and any number of children.
 
     A path has up to 100 names and 1 KiB in UTF-8, with a slash before each name. Names are any text without
@@ -108,21 +118,23 @@ class Tree(WatchedHandle):
 
     TYPE = TreeMachine.TYPE
     NAME = TreeMachine.NAME
-    EVENTS = EventShape(
-        value=read_value, key=_decoded, page=QueryOp.PAGE,
-        row=lambda key, row: (value_of_row(row), HEADER.unpack_from(row)[0]),
-    )
+    EVENTS = _events(PLAIN)
 
     __slots__ = ("_bound",)
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read)
+        codec = codec_of(type, or_none=True)  # The cluster creates missing parents with None.
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec)
         self._bound: Final = BoundEntries()
 
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
     async def create(
-        self, path: str, value: Value = None, *, recursive: bool = False, session: bool = False,
+        self, path: str, value: V | None = None, *, recursive: bool = False, session: bool = False,
         sequential: bool = False,
     ) -> str | None:
         """Creates a node and returns its path, or None if it exists.
@@ -142,10 +154,10 @@ class Tree(WatchedHandle):
         made: str = _decoded(answer.result)
         return made
 
-    async def _create(self, path: str, value: Value, flags: int) -> Answer | None:
+    async def _create(self, path: str, value: V | None, flags: int) -> Answer | None:
         """Returns None if the node exists. Raises NoParent."""
         answer = await self._port.command(
-            self._ref, Op.CREATE, [_node(path), flags], encode_value(value),
+            self._ref, Op.CREATE, [_node(path), flags], self._codec.encode(value),
             deferred=flags & Flag.SESSION != 0,
         )
         if answer.code == Code.OK:
@@ -157,7 +169,7 @@ class Tree(WatchedHandle):
             raise NoParent(f"{above!r} does not exist: create it first, or use recursive=True")
         return None
 
-    async def put(self, path: str, value: Value, *, recursive: bool = False) -> int:
+    async def put(self, path: str, value: V, *, recursive: bool = False) -> int:
         """Sets the value of a node, or creates the node with it, and returns the value's revision.
         ``recursive`` is as for :meth:`create`. A node that exists keeps its session.
 
@@ -172,7 +184,15 @@ class Tree(WatchedHandle):
             if created is not None:
                 return created.revision
 
-    async def get(self, path: str, default: Any = None, *, read: ReadLevel | None = None) -> Value:
+    @overload
+    async def get(
+        self: Tree[Never], path: str, default: Any = None, *, read: ReadLevel | None = None
+    ) -> Any: ...
+    @overload
+    async def get(self, path: str, default: None = None, *, read: ReadLevel | None = None) -> V | None: ...
+    @overload
+    async def get(self, path: str, default: D, *, read: ReadLevel | None = None) -> V | D: ...
+    async def get(self, path: str, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the value of a node, or ``default`` if there is none. Raises Unreadable if the stored bytes
         are no value."""
         entry = await self.entry(path, read=read)
@@ -183,21 +203,21 @@ class Tree(WatchedHandle):
             raise entry.value.named(what, "set another value, or remove the node")
         return entry.value
 
-    async def entry(self, path: str, *, read: ReadLevel | None = None) -> Entry | None:
+    async def entry(self, path: str, *, read: ReadLevel | None = None) -> Entry[V] | None:
         """Returns the value of a node with its revisions, or None if there is no such node."""
         answer = await self._port.query(self._ref, QueryOp.GET, [_node(path)], read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else entry_of_row(answer.result)
+        return None if answer is None or answer.code != Code.OK else entry_of_row(self._codec, answer.result)
 
     async def contains(self, path: str, *, read: ReadLevel | None = None) -> bool:
         """Returns whether the node exists."""
         return await self.entry(path, read=read) is not None
 
-    async def set(self, path: str, value: Value, *, revision: int | None = None) -> int | None:
+    async def set(self, path: str, value: V, *, revision: int | None = None) -> int | None:
         """Sets the value of an existing node and returns its new revision. With ``revision``, only if the
         value still has it. Returns None if nothing was changed. The node's session stays."""
         flags, expected = (0, 0) if revision is None else (Flag.IF_REVISION, check_revision(revision))
         args = [_node(path), flags, expected]
-        answer = await self._port.command(self._ref, Op.SET, args, encode_value(value))
+        answer = await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
         return answer.revision if answer.code == Code.OK else None
 
     async def remove(self, path: str, *, recursive: bool = False, revision: int | None = None) -> bool:
@@ -230,14 +250,14 @@ class Tree(WatchedHandle):
             values=False, read=read or self._read, given=(_encoded(path),),
         )
 
-    def nodes(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, Value]]:
+    def nodes(self, path: str = "/", *, read: ReadLevel | None = None) -> AsyncIterator[tuple[str, V]]:
         """Iterates over the paths and values of a node and all nodes below it: each node before its children,
         and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment."""
         data = _encoded(path)
         bounds = Bounds(data, behind(data)) if data != TOP else Bounds()
         return Items(Ranges(
-            self._port, self._ref, lambda key, row: (_decoded(key), value_of_row(row)), bounds, values=True,
-            limit=None, reverse=False, read=read or self._read,
+            self._port, self._ref, lambda key, row: (_decoded(key), value_of_row(self._codec, row)), bounds,
+            values=True, limit=None, reverse=False, read=read or self._read,
         ))
 
     async def size(self, *, read: ReadLevel | None = None) -> int:
@@ -252,7 +272,7 @@ class Tree(WatchedHandle):
     def watch(
         self, path: str = "/", *, position: Position | None = None, initial: bool = False,
         previous: bool = False, progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches a node and all nodes below it; see :class:`~quorate.Watch`. The path is
         the event's key. Each node that a call removes has an event of its own, unless the tree is cleared.
 

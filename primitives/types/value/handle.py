@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from functools import partial
+from typing import Any, Generic, Never, overload
+
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, TooLarge
 from quorate.primitives.handles.gathering import not_in_transactions
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_revision
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
 from quorate.primitives.replicated import entries
-from quorate.primitives.types.map.handle import Entry, find_order
+from quorate.primitives.types.map.handle import Entry, find_form
 from quorate.primitives.types.value.machine import Flag, Op, QueryOp, ValueMachine
-from quorate.primitives.wire import codec
-from quorate.primitives.wire.codec import encode_value, has_order, read_value
 from quorate.primitives.wire.durations import to_ttl_ms
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.position import Position
@@ -23,17 +25,21 @@ from quorate.primitives.wire.records import Answer
 from quorate.primitives.wire.unreadable import Unreadable
 
 
-def _entry(shown_row: bytes) -> Entry:
+def _entry(codec: Codec, shown_row: bytes) -> Entry:
     revision, created, expires = entries.HEADER.unpack_from(shown_row)
-    return Entry(read_value(shown_row[entries.HEADER.size :]), revision, created, expires or None)
+    return Entry(codec.read(shown_row[entries.HEADER.size :]), revision, created, expires or None)
 
 
-def _listed(key: bytes, row: bytes) -> tuple[codec.Value, int]:
-    entry = _entry(row)
+def _listed(codec: Codec, key: bytes, row: bytes) -> tuple[Any, int]:
+    entry = _entry(codec, row)
     return entry.value, entry.revision
 
 
-class Value(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(value=codec.read, page=QueryOp.PAGE, row=partial(_listed, codec))
+
+
+class Value(WatchedHandle, Generic[V]):
     """One value, shared by all clients. It is unset until first written.
 
     The value is None, bool, int (64-bit), float, str, bytes, list, dict with str keys, or datetime with a
@@ -73,82 +79,110 @@ class Value(WatchedHandle):
 
     TYPE = ValueMachine.TYPE
     NAME = ValueMachine.NAME
-    EVENTS = EventShape(value=read_value, page=QueryOp.PAGE, row=_listed)
+    EVENTS = _events(PLAIN)
 
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, read: ReadLevel = LINEARIZABLE
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        read: ReadLevel = LINEARIZABLE,
     ) -> None:
-        super().__init__(port, namespace, name, partitions=0, read=read)
+        super().__init__(port, namespace, name, partitions=0, read=read, codec=codec_of(type))
 
-    async def get(self, default: Any = None, *, read: ReadLevel | None = None) -> codec.Value:
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
+
+    @overload
+    async def get(self: Value[Never], default: Any = None, *, read: ReadLevel | None = None) -> Any: ...
+    @overload
+    async def get(self, default: None = None, *, read: ReadLevel | None = None) -> V | None: ...
+    @overload
+    async def get(self, default: D, *, read: ReadLevel | None = None) -> V | D: ...
+    async def get(self, default: Any = None, *, read: ReadLevel | None = None) -> Any:
         """Returns the value, or ``default`` if it is unset. Raises Unreadable if the stored bytes are no
         value."""
         entry = await self.entry(read=read)
         return default if entry is None else self._readable(entry.value)
 
-    def _readable(self, value: codec.Value) -> codec.Value:
+    def _readable(self, value: V) -> V:
         if isinstance(value, Unreadable):
             raise value.named(f"the content of the value {self.name!r}", "set it anew, or unset it")
         return value
 
-    async def entry(self, *, read: ReadLevel | None = None) -> Entry | None:
+    async def entry(self, *, read: ReadLevel | None = None) -> Entry[V] | None:
         """Returns the value with its revisions and expiry, or None if it is unset."""
         answer = await self._port.query(self._ref, QueryOp.GET, [], read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else _entry(answer.result)
+        return None if answer is None or answer.code != Code.OK else _entry(self._codec, answer.result)
 
-    async def set(self, value: codec.Value, *, ttl: float | None = None) -> int:
+    async def set(self, value: V, *, ttl: float | None = None) -> int:
         """Sets the value and returns its new revision."""
         return (await self._set(value, ttl, 0)).revision
 
+    @overload
     async def get_and_set(
-        self, value: codec.Value, default: Any = None, *, ttl: float | None = None
-    ) -> codec.Value:
+        self: Value[Never], value: Any, default: Any = None, *, ttl: float | None = None
+    ) -> Any: ...
+    @overload
+    async def get_and_set(self, value: V, default: None = None, *, ttl: float | None = None) -> V | None: ...
+    @overload
+    async def get_and_set(self, value: V, default: D, *, ttl: float | None = None) -> V | D: ...
+    async def get_and_set(self, value: V, default: Any = None, *, ttl: float | None = None) -> Any:
         """Sets the value and returns the one it replaced, or ``default`` if it was unset. If the replaced
         bytes were no value, the new one is set all the same, and Unreadable is raised."""
         answer = await self._set(value, ttl, Flag.PREVIOUS)
         if not answer.result:
             return default
-        replaced = _entry(answer.result).value
+        replaced = _entry(self._codec, answer.result).value
         if isinstance(replaced, Unreadable):
             raise replaced.named(f"the former content of the value {self.name!r}", "the new one is set")
         return replaced
 
-    async def replace(self, value: codec.Value, *, revision: int, ttl: float | None = None) -> bool:
+    async def replace(self, value: V, *, revision: int, ttl: float | None = None) -> bool:
         """Sets the value if it still has ``revision`` (0: unset). Returns whether it did."""
         answer = await self._set(value, ttl, Flag.IF_REVISION, check_revision(revision))
         return answer.code == Code.OK
 
-    async def _set(self, value: codec.Value, ttl: float | None, flags: int, revision: int = 0) -> Answer:
+    async def _set(self, value: V, ttl: float | None, flags: int, revision: int = 0) -> Answer:
         args = [] if ttl is None and not flags else [to_ttl_ms(ttl), flags, revision]
-        return await self._port.command(self._ref, Op.SET, args, encode_value(value))
+        return await self._port.command(self._ref, Op.SET, args, self._codec.encode(value))
 
-    async def compare_and_set(self, old: codec.Value, new: codec.Value, *, ttl: float | None = None) -> bool:
+    async def compare_and_set(self, old: V | None, new: V, *, ttl: float | None = None) -> bool:
         """Sets the value to ``new`` if it is ``old``, where None also means unset. Returns whether it did.
         Both values together may have 1 MiB encoded. To compare by revision, see :meth:`replace`.
 
         The order of dicts' keys does not matter. If ``old`` holds a dict with several keys and the cluster
         finds another value, the client reads the value to be sure, which takes one more round trip."""
-        was, body = encode_value(old), encode_value(new)
+        of_old = PLAIN if old is None else self._codec
+        was, body = of_old.encode(old), self._codec.encode(new)
         size = len(was) + len(body)
         if size > VALUE_BYTES_MAX:
             raise TooLarge(f"two values of {size} bytes; at most {VALUE_BYTES_MAX} are allowed")
-        args = [to_ttl_ms(ttl), len(was), old is None]
+        ttl_ms = to_ttl_ms(ttl)
         expected: bytes | None = was
         while expected is not None:
+            args = [ttl_ms, len(expected), old is None]
             answer = await self._port.command(self._ref, Op.COMPARE_AND_SET, args, expected + body)
             if answer.code == Code.OK:
                 return True
-            if not has_order(old):
+            if not of_old.has_forms(old):
                 return False
             found = await self._port.query(self._ref, QueryOp.GET, [], read=LINEARIZABLE)
-            expected = find_order(found, was)
+            expected = find_form(self._codec, found, was)
         return False
 
+    @overload
     async def compute(
-        self, function: Callable[[Any], codec.Value], default: Any = None, *, ttl: float | None = None
-    ) -> codec.Value:
+        self: Value[Never], function: Callable[[Any], Any], default: Any = None, *, ttl: float | None = None
+    ) -> Any: ...
+    @overload
+    async def compute(
+        self, function: Callable[[V | None], V], default: None = None, *, ttl: float | None = None
+    ) -> V: ...
+    @overload
+    async def compute(self, function: Callable[[V | D], V], default: D, *, ttl: float | None = None) -> V: ...
+    async def compute(
+        self, function: Callable[[Any], V], default: Any = None, *, ttl: float | None = None
+    ) -> Any:
         """Sets the value to ``function`` of it, or of ``default`` if it is unset, and returns the new value.
         If another client changes the value meanwhile, the function is called again; the value is set once. An
         error that the function raises is raised here, and nothing changes. Raises Unreadable as :meth:`get`
@@ -169,7 +203,7 @@ class Value(WatchedHandle):
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``async with value.watch() as events``. Their kinds are ``put``,
         ``removed`` and ``expired``. The options are
         those of :meth:`Map.watch`."""

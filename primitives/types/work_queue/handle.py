@@ -6,9 +6,11 @@ import math
 from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any, Final
+from functools import partial
+from typing import Any, Final, Generic
 
 import anyio
+from typing_extensions import TypeForm
 
 from quorate.primitives.errors import Code, SessionLost
 from quorate.primitives.handles.gathering import check_whole
@@ -24,6 +26,7 @@ from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.primitives.handles.items import Items
 from quorate.primitives.handles.many import Walk, fitting, several
 from quorate.primitives.handles.reference import Reference
+from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
 from quorate.primitives.public import publish
@@ -39,7 +42,6 @@ from quorate.primitives.types.work_queue.machine import (
 )
 from quorate.primitives.types.work_queue.machine_pace import LIMITS, RATE_MAX
 from quorate.primitives.types.work_queue.machine_tasks import DIED, RETURNED, SEVERAL, TASK, TaskState, rank
-from quorate.primitives.wire.codec import Value, encode_value, read_value
 from quorate.primitives.wire.durations import to_ms, to_ttl_ms
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
 from quorate.primitives.wire.pages import decode_series
@@ -54,11 +56,11 @@ STATES: Final = ("ready", "delayed", "assigned", "dead")
 
 
 @dataclass(frozen=True, slots=True)
-class TaskInfo:
+class TaskInfo(Generic[V]):
     """A task in a work queue, as listings show it."""
 
     id: int
-    value: Value
+    value: V
     """A ``quorate.Unreadable`` if the bytes are no value."""
     priority: int
     attempts: int
@@ -104,16 +106,16 @@ def _number(id: bytes) -> int:
     return int(U64.unpack(id)[0])
 
 
-def _listed(id: bytes, row: bytes) -> tuple[Any, int]:
-    return read_value(row[INFO.size :]), int(U64.unpack_from(row)[0])
+def _listed(codec: Codec, id: bytes, row: bytes) -> tuple[Any, int]:
+    return codec.read(row[INFO.size :]), int(U64.unpack_from(row)[0])
 
 
-def _info(id: bytes, row: bytes) -> TaskInfo:
+def _info(codec: Codec, id: bytes, row: bytes) -> TaskInfo:
     _, order, attempts, state, due, session = INFO.unpack_from(row)
     reason = ""
     if state == TaskState.DEAD:
         reason = f"{due} workers were lost while they had it" if due else "its attempts failed"
-    value = read_value(row[INFO.size :])
+    value = codec.read(row[INFO.size :])
     return TaskInfo(_number(id), value, rank(order), attempts, STATES[state], session, reason)
 
 
@@ -126,7 +128,7 @@ def _limit_end(limit_ms: int, asked: float, now: float) -> float:
     return max(asked, now - limit / 10) + limit if limit_ms else math.inf
 
 
-class Task(Held):
+class Task(Held, Generic[V]):
     """A task that this worker has until it finishes it or loses its lease.
 
     ``async with task:`` runs a block and then completes the task. If the block raises an error, the task
@@ -148,7 +150,7 @@ class Task(Held):
 
     def __init__(
         self, port: ClientPort, ref: Reference, result: bytes, lease: Lease, retry_ms: int | None,
-        until: float = math.inf,
+        until: float = math.inf, codec: Codec = PLAIN,
     ) -> None:
         id, token, attempt, order = TASK.unpack_from(result)
         super().__init__(port, ref, token, lease)
@@ -167,7 +169,7 @@ class Task(Held):
         """1 when the task is tried for the first time."""
         self.priority: Final[int] = rank(order)
         """What the task was submitted with."""
-        self.value: Final[Any] = read_value(result[TASK.size :])
+        self.value: Final[V] = codec.read(result[TASK.size :])
         """What the task was submitted with; a ``quorate.Unreadable`` if another client sent bytes that are no
         value."""
 
@@ -243,7 +245,7 @@ class Task(Held):
         return f"<task {self.id} of {shown_name(self._ref.name)}, attempt {self.attempt}, {self.state}>"
 
 
-class Work(Items[Task]):
+class Work(Items[Task[V]]):
     """The tasks of one worker, from :meth:`WorkQueue.work`: ``async for task in queue.work():``.
 
     Call :meth:`close` to stop the worker, for example on SIGTERM: it gets no more tasks. A task that it has
@@ -265,7 +267,7 @@ class Work(Items[Task]):
         self._freed: anyio.Event | None = None
         """For the calls that wait until the worker may have another task."""
 
-    async def _next(self) -> Task:
+    async def _next(self) -> Task[V]:
         """Waits until fewer than ``n`` tasks are unfinished, then for the next task."""
         while self._open >= self._n:
             if self._freed is None:
@@ -280,10 +282,10 @@ class Work(Items[Task]):
         task._ended = self._end
         return task
 
-    async def _taken(self) -> Task:
+    async def _taken(self) -> Task[V]:
         while True:
             with suppress(SessionLost):  # It had no task. The next call gets a new lease.
-                task: Task = await self._take()
+                task: Task[V] = await self._take()
                 return task
 
     def _end(self) -> None:
@@ -293,7 +295,14 @@ class Work(Items[Task]):
             self._freed = None
 
 
-class WorkQueue(WatchedHandle):
+def _events(codec: Codec) -> EventShape:
+    return EventShape(
+        value=codec.read, key=_number, kinds={RETURNED: "returned", DIED: "died"}, page=QueryOp.PAGE,
+        row=partial(_listed, codec),
+    )
+
+
+class WorkQueue(WatchedHandle, Generic[V]):
     """Tasks for workers. Each task is given to one worker at a time, until one completes it.
 
     A worker has a task under its client's lease, which the client renews as long as it lives. If the worker
@@ -341,27 +350,24 @@ class WorkQueue(WatchedHandle):
     TYPE = WorkQueueMachine.TYPE
     NAME = WorkQueueMachine.NAME
     SETTING = "attempts"
-    EVENTS = EventShape(
-        value=read_value,
-        key=_number,
-        kinds={RETURNED: "returned", DIED: "died"},
-        page=QueryOp.PAGE,
-        row=_listed,
-    )
+    EVENTS = _events(PLAIN)
 
     __slots__ = ()
 
     def __init__(
-        self, port: ClientPort, namespace: str, name: str, *, attempts: int | None = None,
-        read: ReadLevel = LINEARIZABLE,
+        self, port: ClientPort, namespace: str, name: str, *, type: TypeForm[V] = UNTYPED,
+        attempts: int | None = None, read: ReadLevel = LINEARIZABLE,
     ) -> None:
         if attempts is not None and check_int64(attempts, "attempts") < 1:
             raise ValueError(f"a task has at least 1 attempt, not {attempts}")
         config = None if attempts is None else U64.pack(attempts)
-        super().__init__(port, namespace, name, partitions=0, config=config, read=read)
+        super().__init__(port, namespace, name, partitions=0, config=config, read=read, codec=codec_of(type))
+
+    def _shape(self) -> EventShape:
+        return _events(self._codec)
 
     async def submit(
-        self, value: Value, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
+        self, value: V, *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
     ) -> int:
         """Adds a task and returns its id. Workers get it after ``delay`` seconds.
 
@@ -371,7 +377,7 @@ class WorkQueue(WatchedHandle):
         return (await self.submit_many([value], priority=priority, delay=delay, ttl=ttl))[0]
 
     async def submit_many(
-        self, values: Iterable[Value], *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
+        self, values: Iterable[V], *, priority: int = 0, delay: float = 0.0, ttl: float | None = None
     ) -> list[int]:
         """Adds a task for each value and returns their ids. A command adds up to 200 tasks and 1 MiB, all of
         them or none."""
@@ -380,7 +386,7 @@ class WorkQueue(WatchedHandle):
             op, first = Op.SUBMIT_EXPIRING, [*first, to_ttl_ms(ttl)]
             if ttl <= delay:
                 raise ValueError(f"no worker would get a task with ttl {ttl} and delay {delay}: raise ttl")
-        encoded = [encode_value(value) for value in several(values, "submit_many", "values")]
+        encoded = [self._codec.encode(value) for value in several(values, "submit_many", "values")]
         ids: list[int] = []
         while len(ids) < len(encoded):
             part = encoded[len(ids) : len(ids) + SUBMIT_MAX]
@@ -394,7 +400,7 @@ class WorkQueue(WatchedHandle):
 
     def work(
         self, n: int = 1, *, limit: float | None = None, retry_in: float | None = 1.0
-    ) -> Work:
+    ) -> Work[V]:
         """Iterates over tasks for this worker, with ``async for``, until :meth:`Work.close` is called. The
         worker has at most ``n`` tasks at a time: the iteration waits until one of them is finished. Start a
         block for each in a task group to work on several at once.
@@ -409,7 +415,7 @@ class WorkQueue(WatchedHandle):
         limit_ms, retry_ms = _limit_ms(limit), _retry_ms(retry_in)
         return Work(lambda: self._take(limit_ms, retry_ms), n)
 
-    async def take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task:
+    async def take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task[V]:
         """Waits for a task and returns it. Waiting workers are served in the order of their calls.
 
         After ``limit`` seconds another worker gets the task, although this one lives, unless it is finished
@@ -422,13 +428,14 @@ class WorkQueue(WatchedHandle):
         """
         return await self._take(_limit_ms(limit), _retry_ms(retry_in))
 
-    async def _take(self, limit_ms: int, retry_ms: int | None) -> Task:
+    async def _take(self, limit_ms: int, retry_ms: int | None) -> Task[V]:
         asked = self._port.clock_seconds()
         answer = await self._port.command(self._ref, Op.TAKE, [limit_ms], deferred=True)
         until = _limit_end(limit_ms, asked, self._port.clock_seconds())
-        return Task(self._port, self._ref, answer.result, self._port.lease(self._ref), retry_ms, until)
+        lease = self._port.lease(self._ref)
+        return Task(self._port, self._ref, answer.result, lease, retry_ms, until, self._codec)
 
-    async def try_take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task | None:
+    async def try_take(self, *, limit: float | None = None, retry_in: float | None = 1.0) -> Task[V] | None:
         """Like :meth:`take`, but returns None at once if no task is ready, if other workers wait, or if the
         queue's limits permit none."""
         taken = await self._take_many(1, _limit_ms(limit), _retry_ms(retry_in), wait=False)
@@ -436,23 +443,28 @@ class WorkQueue(WatchedHandle):
 
     async def take_many(
         self, n: int, *, limit: float | None = None, retry_in: float | None = 1.0
-    ) -> list[Task]:
+    ) -> list[Task[V]]:
         """Waits for a task like :meth:`take`, and returns it with further ones that are ready, in their
         order. One round trip returns up to ``n`` tasks, at most 100 and about 256 KiB."""
         if type(n) is not int or n < 1:
             raise ValueError(f"a worker takes at least 1 task, not {n!r}")
         return await self._take_many(min(n, MANY_MAX), _limit_ms(limit), _retry_ms(retry_in), wait=True)
 
-    async def _take_many(self, most: int, limit_ms: int, retry_ms: int | None, *, wait: bool) -> list[Task]:
+    async def _take_many(
+        self, most: int, limit_ms: int, retry_ms: int | None, *, wait: bool
+    ) -> list[Task[V]]:
         asked = self._port.clock_seconds()
         answer = await self._port.command(self._ref, Op.TAKE_MANY, [limit_ms, most, wait], deferred=True)
         if answer.code != Code.OK:
             return []
         lease, series = self._port.lease(self._ref), decode_series(answer.result[len(SEVERAL) :])
         until = _limit_end(limit_ms, asked, self._port.clock_seconds())
-        return [Task(self._port, self._ref, one, lease, retry_ms, until) for one in series if one is not None]
+        return [
+            Task(self._port, self._ref, one, lease, retry_ms, until, self._codec)
+            for one in series if one is not None
+        ]
 
-    async def complete_many(self, tasks: Iterable[Task]) -> list[bool]:
+    async def complete_many(self, tasks: Iterable[Task[V]]) -> list[bool]:
         """Completes tasks that this client took from this queue, 100 in a round trip. Returns for each
         whether it did: see :meth:`Task.complete`. Raises ValueError for a task of another queue or client."""
         given = list(tasks)
@@ -468,7 +480,7 @@ class WorkQueue(WatchedHandle):
             completed += await self._complete(given[start : start + MANY_MAX])
         return completed
 
-    async def _complete(self, tasks: list[Task]) -> list[bool]:
+    async def _complete(self, tasks: list[Task[V]]) -> list[bool]:
         """Like :meth:`Task.complete` for each of these, in one command."""
         held = {at: task for at, task in enumerate(tasks) if task._begin_release()}
         args = [number for task in held.values() for number in (task.id, task.token)]
@@ -535,11 +547,13 @@ class WorkQueue(WatchedHandle):
         interrupted. Returns False if there is no such task."""
         return (await self._port.command(self._ref, Op.REMOVE, [_check_id(id)])).code == Code.OK
 
-    async def get(self, id: int, *, read: ReadLevel | None = None) -> TaskInfo | None:
+    async def get(self, id: int, *, read: ReadLevel | None = None) -> TaskInfo[V] | None:
         """Returns what is known of a task, or None if there is none, for example because it is completed."""
         args = [_check_id(id)]
         answer = await self._port.query(self._ref, QueryOp.GET, args, read=read or self._read)
-        return None if answer is None or answer.code != Code.OK else _info(U64.pack(id), answer.result)
+        if answer is None or answer.code != Code.OK:
+            return None
+        return _info(self._codec, U64.pack(id), answer.result)
 
     async def stats(self, *, read: ReadLevel | None = None) -> WorkStats:
         """Returns the numbers of tasks by state, and of waiting workers."""
@@ -568,22 +582,23 @@ class WorkQueue(WatchedHandle):
             if after == last:
                 return total
 
-    def tasks(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo]:
+    def tasks(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo[V]]:
         """Iterates over all tasks by id, with ``async for``, dead letters included. Each page of up to 1,000
         tasks and 256 KiB is read at one moment."""
         return self._walk(QueryOp.PAGE, read)
 
-    def dead_letters(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo]:
+    def dead_letters(self, *, read: ReadLevel | None = None) -> AsyncIterator[TaskInfo[V]]:
         """Like :meth:`tasks`, for those that are not tried any more."""
         return self._walk(QueryOp.DEAD_PAGE, read)
 
-    def _walk(self, op: int, read: ReadLevel | None) -> AsyncIterator[TaskInfo]:
-        return Walk(self._port, self._ref, op, _info, values=True, read=read or self._read)
+    def _walk(self, op: int, read: ReadLevel | None) -> AsyncIterator[TaskInfo[V]]:
+        made = partial(_info, self._codec)
+        return Walk(self._port, self._ref, op, made, values=True, read=read or self._read)
 
     def watch(
         self, *, position: Position | None = None, initial: bool = False, previous: bool = False,
         progress: bool = False, buffer_bytes: int = BUFFER_BYTES,
-    ) -> Watch:
+    ) -> Watch[V]:
         """Watches the changes from now on: ``async with queue.watch() as events``. A task that is submitted
         is ``put``. It is ``removed`` when it is completed or removed, ``returned`` when it waits again after
         an attempt or a :meth:`retry`, ``died`` when it becomes a dead letter, and ``expired`` when its time

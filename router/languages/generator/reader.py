@@ -6,6 +6,7 @@ import ast
 import re
 from collections.abc import Iterator
 from copy import deepcopy
+from functools import cache
 from importlib import import_module
 from itertools import pairwise
 from typing import Any, Final
@@ -26,8 +27,9 @@ Variables = dict[str, str]
 """What names stand for in one class, such as its type variable."""
 _ABOUT_PYTHON: Final = re.compile(
     r"async |await |\bblocks?\b(?!`)|entered|reentrant|closing|isinstance|`if |buffer_bytes|another default|"
-    r"[Tt]asks may (use|share)|`work`|`campaign`|^Use it for `Causal"
+    r"[Tt]asks may (use|share)|`work`|`campaign`|^Use it for `Causal|^In Python"
 )
+_CONTAINERS: Final = ("list", "Iterable", "AsyncIterator", "Final")
 _WORDS: Final = (
     (r"(?s)(<!-- runnable -->\n)?```.*?```|\n\n    [^\n]*(\n    [^\n]*)*", ""),
     (r":\w+:`~?(?:[\w.]+\.)?(\w+)`", r"`\1`"), ("``", "`"), (r"`quorate\.(?=[A-Z])", "`"),
@@ -51,8 +53,26 @@ def comment(docstring: str | None) -> str:
     return "\n\n".join(filter(None, lines))
 
 
+class _Untyped(ast.NodeTransformer):
+    """Turns ``Entry[V]`` into ``Entry``, and ``V`` and ``V | None`` into ``Value``, which includes None."""
+
+    def visit_Subscript(self, node: ast.Subscript) -> ast.AST:
+        is_ours = ast.unparse(node.value) not in _CONTAINERS
+        if is_ours and re.fullmatch(rf"[(, )]*({rules.VALUE_TYPES}[, )]*)+", ast.unparse(node.slice)):
+            return node.value
+        return self.generic_visit(node)
+
+    def visit(self, node: ast.AST) -> Any:
+        is_type = isinstance(node, ast.Name | ast.BinOp)
+        if is_type and re.fullmatch(rf"{rules.VALUE_TYPES}( \| None)?", ast.unparse(node)):
+            return ast.Name("Value")
+        return super().visit(node)
+
+
+@cache
 def _node(kind: type) -> ast.ClassDef:
-    return module_of(kind).node(kind)
+    node: ast.ClassDef = _Untyped().visit(deepcopy(module_of(kind).node(kind)))
+    return node
 
 
 def _bases(kind: type) -> list[type]:

@@ -21,6 +21,7 @@ LEFT_OUT: Final = {
 OF_CLIENT: Final = ("reach", "exists", "primitives", "namespaces", "delete_namespace", "transact", "locks")
 DROPPED: Final = frozenset({
     "default", "reentrant", "buffer_bytes", "take.retry_in", "try_take.retry_in", "take_many.retry_in",
+    "__init__.type", "__init__.message_type", "__init__.reply_type",
 })
 """Arguments that only make sense in Python. Without ``default``, a missing result is absent."""
 RESERVED: Final = frozenset({
@@ -36,6 +37,8 @@ SPLITS: Final = frozenset({
 })
 """Methods whose list may be divided, since they are not atomic anyway."""
 
+VALUE_TYPES: Final = "[VMR]"
+"""A pattern for the type variables of values. The API has one type for all values."""
 NAMES: Final = {
     "bool": "bool", "int": "int", "str": "str", "bytes": "bytes", "float": "seconds", "Key": "key",
     "Value": "value", "codec.Value": "value", "Any": "value", "Position": "position", "str | bytes": "key",
@@ -51,7 +54,9 @@ RETYPED: Final = {
     "EtcdTransaction.otherwise": "list[EtcdStep]", "Etcd.transact.then": "list[EtcdStep]",
     "Etcd.transact.otherwise": "list[EtcdStep]", "CounterMap.add_many.counts": "Mapping[Key, int]",
     "Membership.acknowledge.message": "int", "Client.transact.steps": "Call",
-    "Client.transact.result": "list[Result]",
+    "Client.transact.result": "list[Result]", "Map.put_many.items": "Mapping[Key, Value]",
+    "Map.wait_for_change.revisions": "Mapping[Key, int]", "SortedMap.put_many.items": "Mapping[Key, Value]",
+    "SortedMap.wait_for_change.revisions": "Mapping[Key, int]",
 }
 """Fields, arguments and results whose annotations say too little, or more than the API needs."""
 UNIONS: Final = {

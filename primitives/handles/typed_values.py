@@ -1,0 +1,326 @@
+"""The codec of handles with ``type=``. It converts between a program's classes and ordinary stored values.
+
+To read, msgspec converts the stored value to the type. pydantic does that for its own models.
+
+To write, ``_stored`` turns the value into lists, dicts and scalars. msgspec's ``to_builtins`` cannot do all
+of that: it fails to sort a set of records, or of mixed things. Neither function knows the declared type. So
+the codec reads its own bytes again, and compares the result with the value, field by field. This one check
+refuses all that would be lost: a wrong type, the fields of a subclass, an excluded or masked field.
+
+Some equal values can still be told apart: ``Decimal("1.50")`` and ``Decimal("1.5")``, 0.0 and -0.0, or one
+moment in two time zones. They are stored as they are, and comparisons use their *normal* form.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
+from enum import Enum
+from functools import lru_cache, partial
+from typing import Any, Final, get_args
+from uuid import UUID
+
+import msgspec
+import msgspec.inspect
+
+from quorate.primitives.errors import TooLarge
+from quorate.primitives.handles.values import Codec
+from quorate.primitives.wire.codec import as_builtin, decode_value, encode_value, where
+from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
+from quorate.primitives.wire.unreadable import Unreadable
+
+Path = tuple[object, ...]
+"""The fields and indexes that lead to a part of a value."""
+
+_SCALARS: Final = frozenset((type(None), bool, int, str, bytes))
+"""Types whose values have one stored form."""
+_TEXTS: Final = (UUID, date, time, timedelta)
+"""Types that msgspec turns into their standard text."""
+_EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
+_ZEROS_MAX: Final = 30
+"""The normal form of a Decimal has an exponent only if it would need more zeros than this."""
+_MISSING: Final = object()
+
+
+class TypedCodec(Codec):
+    """Encodes, decodes and compares the values of one type."""
+
+    __slots__ = ("_convert", "_name", "_or_none")
+
+    def __init__(self, kind: Any, or_none: bool) -> None:
+        self._name: Final = f"type={kind.__name__ if isinstance(kind, type) else repr(kind)}"
+        self._or_none: Final = or_none
+        try:
+            self._convert: Final = _converter(kind)
+        except (TypeError, NameError) as error:
+            raise TypeError(f"values of {self._name} cannot be stored: {error}") from error
+        self.encode = self._encode
+        self.encode_normal = partial(self._encode, normal=True)
+        self.read = self._read
+
+    def _encode(self, value: Any, normal: bool = False) -> bytes:
+        back = self._read(encode_value(_stored(value, (), False)))
+        if isinstance(back, Unreadable):
+            raise TypeError(f"the value cannot be stored: {back.reason}") from back.__cause__
+        if lost := _difference(value, back, ()):
+            raise TypeError(f"the value cannot be stored with {self._name}: {lost}")
+        # The copy has the declared types, such as 1.0 where the value has 1 for a float.
+        return encode_value(_stored(back, (), normal))
+
+    def _read(self, data: bytes) -> Any:
+        try:
+            value = decode_value(data)
+        except ValueError as error:
+            return Unreadable("the value", data, str(error))
+        try:
+            return None if value is None and self._or_none else self._convert(value)
+        except Exception as error:  # A class's own checks may raise anything. A taken element must survive.
+            unreadable = Unreadable("the value", data, f"it does not fit {self._name}: {_reason(error)}")
+            unreadable.__cause__ = error
+            return unreadable
+
+    def has_forms(self, value: Any) -> bool:
+        """Most values have: another program may leave out a field with a default, or not sort a set."""
+        return type(value) not in _SCALARS or type(self._read(self._encode(value))) not in _SCALARS
+
+    def matcher(self, encoded: bytes) -> Callable[[bytes], bool]:
+        """Compares the normal forms of the values that the bytes are read as."""
+        wanted = self._normal(encoded)
+        return lambda stored: stored == encoded or self._normal(stored) == wanted
+
+    def _normal(self, data: bytes) -> bytes:
+        """Returns ``data`` itself if that is no value of the type."""
+        value = self._read(data)
+        if not isinstance(value, Unreadable):
+            with suppress(TypeError, TooLarge):
+                return encode_value(_stored(value, (), True))
+        return data
+
+
+_shared: Final = lru_cache(maxsize=256)(TypedCodec)
+
+
+def typed_codec(kind: Any, or_none: bool) -> Codec:
+    """Returns the codec of a type. Programs open handles for each request, and analysing a type is slow."""
+    try:
+        hash(kind)
+    except TypeError:
+        return TypedCodec(kind, or_none)
+    return _shared(kind, or_none)
+
+
+# --- Reading ------------------------------------------------------------------------------------------
+
+
+def _converter(kind: Any) -> Callable[[Any], Any]:
+    """Returns a function that converts a stored value to ``kind``. Raises TypeError or NameError."""
+    if _names_pydantic(kind):
+        with suppress(TypeError, RuntimeError):  # It also names a class that only msgspec knows.
+            return _validator(kind)
+    if isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
+        raise TypeError(
+            "give a dataclass, attrs class, TypedDict, msgspec Struct, pydantic model, enum, UUID, Decimal, "
+            "date or built-in type, or a container of these"
+        )
+    binary = (bytes, bytearray)  # Otherwise msgspec would take a text for Base64.
+    return partial(msgspec.convert, type=kind, str_keys=True, builtin_types=binary, dec_hook=_hook)
+
+
+def _hook(kind: Any, value: Any) -> Any:
+    """Converts a part whose class msgspec does not know."""
+    if not _names_pydantic(kind):
+        raise TypeError(f"{getattr(kind, '__name__', kind)} is no type that can be stored")
+    try:
+        return _shared_validator(kind)(value)
+    except ValueError as error:
+        raise ValueError(_reason(error)) from error
+
+
+def _names_pydantic(kind: Any) -> bool:
+    """Whether a type has a class, or a constraint, of pydantic in it."""
+    module = getattr(kind, "__module__", None) or ""
+    if hasattr(kind, "__get_pydantic_core_schema__") or hasattr(kind, "__pydantic_validator__"):
+        return True
+    return module.startswith("pydantic") or any(map(_names_pydantic, get_args(kind)))
+
+
+def _validator(kind: Any) -> Callable[[Any], Any]:
+    # Even a strict model has to accept a text for a UUID, and a list for a set.
+    names = {"by_alias": True, "by_name": True} if _reads_names() else {}
+    return partial(sys.modules["pydantic"].TypeAdapter(kind).validate_python, strict=False, **names)
+
+
+_shared_validator: Final = lru_cache(maxsize=256)(_validator)
+
+
+def _reads_names() -> bool:
+    """Whether pydantic can read a field that has an alias by its name, as it can from version 2.11."""
+    return "validate_by_name" in sys.modules["pydantic"].ConfigDict.__annotations__
+
+
+def _reason(error: Exception) -> str:
+    """Says in one line what does not fit, and where. pydantic's own text has several, with the value."""
+    if isinstance(error, getattr(sys.modules.get("pydantic_core"), "ValidationError", ())):
+        first = getattr(error, "errors")()[0]  # noqa: B009 - pydantic is not imported here
+        return f"{first['msg']} - at `{'.'.join(map(str, ('$', *first['loc'])))}`"
+    return str(error) if isinstance(error, msgspec.ValidationError) else f"{type(error).__name__}: {error}"
+
+
+# --- Writing ------------------------------------------------------------------------------------------
+
+
+def _stored(value: Any, path: Path, normal: bool) -> Any:
+    """Returns what is stored for a value. Raises TypeError or TooLarge."""
+    if type(value) in _SCALARS:
+        return value
+    if len(path) > VALUE_DEPTH_MAX:
+        raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
+    if isinstance(value, Enum):
+        return _stored(value.value, path, normal)
+    if _is_model(value):
+        return _stored(_dumped(value), path, normal)
+    if (fields := _fields(value)) is not None:
+        return _stored_record(value, fields, path, normal)
+    if isinstance(value, Mapping):
+        keys = sorted(((_stored_key(key, path, normal), key) for key in value), key=lambda pair: pair[0])
+        return {text: _stored(value[key], (*path, text), normal) for text, key in keys}
+    if isinstance(value, list | tuple):
+        return [_stored(part, (*path, at), normal) for at, part in enumerate(value)]
+    if isinstance(value, set | frozenset):
+        return sorted([_stored(part, (*path, at), normal) for at, part in enumerate(value)], key=_rank)
+    return _stored_scalar(value, path, normal)
+
+
+def _stored_record(value: Any, fields: dict[str, Any], path: Path, normal: bool) -> Any:
+    parts = {name: _stored(part, (*path, name), normal) for name, part in fields.items()}
+    if not isinstance(value, msgspec.Struct):
+        return parts
+    config = value.__struct_config__
+    names = dict(zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True))
+    tag = {} if config.tag_field is None else {config.tag_field: config.tag}
+    parts = tag | {names[name]: part for name, part in parts.items()}
+    return list(parts.values()) if config.array_like else parts
+
+
+def _stored_scalar(value: Any, path: Path, normal: bool) -> Any:
+    if isinstance(value, float):
+        return float(value) + 0.0 if normal else float(value)  # The sum is never -0.0.
+    if isinstance(value, Decimal):
+        return _normal_decimal(value) if normal and value.is_finite() else str(value)
+    if isinstance(value, datetime):
+        moment = datetime.combine(value.date(), value.timetz())  # Test tools have subclasses.
+        if moment.utcoffset() is None:
+            return moment.isoformat()
+        with suppress(OverflowError):
+            return moment.astimezone(UTC) if normal else moment
+        return moment
+    if isinstance(value, date):
+        return value.isoformat()
+    if isinstance(value, _TEXTS):
+        return msgspec.to_builtins(value)
+    if isinstance(value, bytearray):
+        return bytes(value)
+    if isinstance(value, str | bytes | int):
+        return as_builtin(value)
+    if hasattr(value, "get_secret_value"):
+        raise TypeError(f"{where(path)} is a secret, which pydantic masks: give the field a serializer")
+    if "pydantic_core" in sys.modules:  # URLs, paths, addresses and the like.
+        with suppress(ValueError):
+            return sys.modules["pydantic_core"].to_jsonable_python(value)
+    raise TypeError(f"{where(path)} is of type {type(value).__name__}, which cannot be stored")
+
+
+def _normal_decimal(number: Decimal) -> str:
+    shortest = number.normalize(_EXACT) if number else Decimal(0)
+    return f"{shortest:f}" if abs(shortest.adjusted()) <= _ZEROS_MAX else str(shortest)
+
+
+def _stored_key(key: Any, path: Path, normal: bool) -> str:
+    """Returns the text for a dict's key, as in JSON."""
+    stored = _stored(key, path, normal)
+    if type(stored) not in (str, int, float, datetime):
+        raise TypeError(f"{where(path)} has a key of type {type(key).__name__}, which has no form as text")
+    return str(msgspec.to_builtins(stored))
+
+
+def _rank(stored: Any) -> tuple[int, Any]:
+    """The place of an element in a stored set: numbers, then texts, then all else by its bytes."""
+    if type(stored) is int:
+        return 0, stored
+    return (1, stored) if type(stored) is str else (2, encode_value(stored))
+
+
+def _is_model(value: Any) -> bool:
+    return isinstance(value, getattr(sys.modules.get("pydantic.main"), "BaseModel", ()))
+
+
+def _dumped(model: Any) -> Any:
+    """Returns the content of a pydantic model, as its serializers give it."""
+    names = {} if _reads_names() else {"by_alias": True}
+    try:
+        return model.model_dump(round_trip=True, warnings=False, **names)
+    except (TypeError, ValueError):  # pydantic cannot dump a set of models, since dicts have no hash.
+        if model.__pydantic_root_model__:
+            return model.root
+        declared = type(model).model_fields
+        return {name: part for name, part in model if name not in declared or not declared[name].exclude}
+
+
+def _fields(value: Any) -> dict[str, Any] | None:
+    """Returns the fields that a record has set. None if the value is no record."""
+    kind = type(value)
+    if hasattr(kind, "__dataclass_fields__"):
+        names = [field.name for field in dataclasses.fields(value)]
+    elif hasattr(kind, "__attrs_attrs__"):
+        names = [field.name for field in kind.__attrs_attrs__]
+    elif isinstance(value, msgspec.Struct):
+        names = list(value.__struct_fields__)
+    elif _is_model(value):
+        return {**dict(value), **(value.__pydantic_private__ or {})}
+    else:
+        return None
+    found = {name: getattr(value, name, msgspec.UNSET) for name in names}
+    return {name: part for name, part in found.items() if part is not msgspec.UNSET}
+
+
+def _difference(value: Any, back: Any, path: Path) -> str:
+    """Says which part of ``value`` is not the same in ``back``; empty if all are. It shows no values, which
+    may be secret."""
+    if value is back:
+        return ""
+    if value is _MISSING or back is _MISSING:
+        return f"{where(path)} " + ("would be lost" if back is _MISSING else "is missing")
+    is_alike = type(value) is type(back)
+    if is_alike and type(value) in _SCALARS and value == back:
+        return ""
+    ours, theirs = _parts(value), _parts(back)
+    if ours is None or theirs is None:
+        if ours is theirs and _is_same(value, back):
+            return ""
+    elif is_alike or any(isinstance(value, one) and isinstance(back, one) for one in (Mapping, list, tuple)):
+        for name in {**ours, **theirs}:
+            if found := _difference(ours.get(name, _MISSING), theirs.get(name, _MISSING), (*path, name)):
+                return found
+        return ""
+    if is_alike:
+        return f"{where(path)} would be read as another value"
+    return f"{where(path)} is of type {type(value).__name__}, and would be read as {type(back).__name__}"
+
+
+def _parts(value: Any) -> Mapping[Any, Any] | None:
+    """The parts of a record, dict, list or tuple, by name or index. None for other values."""
+    if isinstance(value, list | tuple):
+        return dict(enumerate(value))
+    return value if isinstance(value, Mapping) else _fields(value)
+
+
+def _is_same(value: Any, back: Any) -> bool:
+    if isinstance(value, datetime) and isinstance(back, datetime):
+        return value.isoformat() == back.isoformat()  # In a repeated hour, == is false across zones.
+    if isinstance(value, float | Decimal) and type(value) is type(back) and str(value) == str(back):
+        return True  # NaN does not equal itself.
+    return bool(value == back) and isinstance(value, bool) == isinstance(back, bool)
