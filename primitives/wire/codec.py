@@ -53,6 +53,9 @@ _KNOWN_TAGS: Final = (
 )
 """The tags that cbor2 decodes without calling ``tag_hook``. A test looks for new ones."""
 
+_DATETIME: Final[list[Any]] = [kind for kind in datetime.__mro__ if kind.__module__ == "datetime"][:1]
+"""The real class. freezegun replaces it in each global variable by a subclass, which msgspec refuses."""
+
 
 def _refuse(value: object, immutable: bool) -> NoReturn:
     raise ValueError("a tag")
@@ -61,7 +64,7 @@ def _refuse(value: object, immutable: bool) -> NoReturn:
 def _decode_datetime(value: object, immutable: bool) -> datetime:
     if type(value) is not str:
         raise ValueError("a date that is no text")
-    moment = datetime.fromisoformat(value)
+    moment: datetime = _DATETIME[0].fromisoformat(value)
     if moment.utcoffset() is None:
         raise ValueError("a date without a time zone")
     return moment
@@ -297,7 +300,7 @@ def as_builtins(value: Value, path: tuple[object, ...] = (), advice: str = "") -
     """Returns a copy in which subclasses of str, bytes, int, float, list and dict are those types themselves.
     Raises TypeError, which ends with ``advice``, for a type that cannot be stored."""
     value = as_builtin(value)
-    if type(value) in _PLAIN or type(value) is int or type(value) is datetime:
+    if type(value) in _PLAIN or type(value) in (int, datetime, _DATETIME[0]):
         return value
     if not isinstance(value, _CONTAINERS):
         raise TypeError(_other_type(value, path) + advice)
@@ -491,7 +494,7 @@ def _check_value(value: Value, path: tuple[object, ...]) -> int:
     if kind is int:
         if not INT_MIN <= value <= INT_MAX:
             raise TypeError(f"{where(path)} is an integer beyond 64 bits: store it as a str")
-    elif kind is datetime:
+    elif kind is datetime or kind in _DATETIME:
         offset = value.utcoffset()
         if offset is None:
             raise TypeError(

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Generic, Literal
+from typing import Any, Final, Literal
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.handles.handle import check_revision
 from quorate.primitives.handles.ranges import Bounds
-from quorate.primitives.handles.values import Codec, V
+from quorate.primitives.handles.values import Codec
 from quorate.primitives.public import publish
+from quorate.primitives.types.kv.handle_entry import KvEntry as KvEntry
 from quorate.primitives.types.kv.handle_lease import Numbered, number_of
 from quorate.primitives.types.kv.machine import HEAD, READ_MAX, STEPS_MAX, Step
 from quorate.primitives.wire.codec import Key, Value, encode_key, read_key
@@ -20,22 +21,6 @@ from quorate.primitives.wire.records import U32, U64
 
 BEYOND: Final = b"\xff"
 """It follows all keys. A step about a range must have an end."""
-
-
-@dataclass(frozen=True, slots=True)
-class KvEntry(Generic[V]):
-    """The value of a key, with its revisions and its lease."""
-
-    value: V
-    """A ``quorate.Unreadable`` if the stored bytes are no value."""
-    revision: int
-    """The revision of the change that set the value: etcd's ``mod_revision``."""
-    created: int
-    """The revision of the change that created the entry: etcd's ``create_revision``."""
-    changes: int
-    """How often the value was set since then, from 1 on: etcd's ``version``."""
-    lease: int | None
-    """The number of the lease with which the entry ends, or None."""
 
 
 def entry_of(codec: Codec, shown: bytes) -> KvEntry:
@@ -232,4 +217,4 @@ def decode_result(codec: Codec, step: AnyStep, data: bytes) -> Any:
     return KvPage(tuple([(read_key(key), entry_of(codec, row)) for key, row in rows]), more)
 
 
-publish(AnyStep, Check, Get, KvEntry, KvPage, Put, Remove, TransactionResult)
+publish(AnyStep, Check, Get, KvPage, Put, Remove, TransactionResult)

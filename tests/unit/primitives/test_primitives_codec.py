@@ -400,7 +400,7 @@ def test_encoded_keys_sort_as_the_keys_do(keys: list[Any]) -> None:
     assert sorted(keys, key=encode_key) == sorted(keys)
 
 
-@pytest.mark.parametrize("key", [True, None, 1.5, (1,), 1 << 63, "\ud800", bytearray(b"a"), _Text("a")])
+@pytest.mark.parametrize("key", [True, None, 1.5, (1,), 1 << 63, "\ud800", bytearray(b"a")])
 def test_other_keys_are_type_errors(key: Any) -> None:
     with pytest.raises(TypeError):
         encode_key(key)

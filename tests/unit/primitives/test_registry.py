@@ -69,7 +69,7 @@ def missing(found: PrimitiveType) -> Iterator[str]:
         if isinstance(kind := find(found.module, exported), type) and kind.__module__ != "quorate":
             yield f"its public name: publish({exported}) at the end of the file that defines it"
     opener = getattr(Openers, name, None)
-    if opener is None or signature(opener).return_annotation != cls:
+    if opener is None or signature(opener).return_annotation.partition("[")[0] != cls:
         yield f"the typed opener: run {COMMAND}"
     if find("quorate.router.blocking.handles_generated", cls) is None:
         yield f"the blocking class: run {COMMAND}"

@@ -28,7 +28,7 @@ import msgspec
 import msgspec.inspect
 
 from quorate.primitives.errors import TooLarge
-from quorate.primitives.handles.values import Codec
+from quorate.primitives.handles.plain_codec import Codec
 from quorate.primitives.wire.codec import as_builtin, decode_value, encode_value, where
 from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
 from quorate.primitives.wire.unreadable import Unreadable
@@ -38,7 +38,7 @@ Path = tuple[object, ...]
 
 _SCALARS: Final = frozenset((type(None), bool, int, str, bytes))
 """Types whose values have one stored form."""
-_TEXTS: Final = (UUID, date, time, timedelta)
+_TEXTS: Final = (UUID, time, timedelta)
 """Types that msgspec turns into their standard text."""
 _EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
@@ -63,13 +63,21 @@ class TypedCodec(Codec):
         self.read = self._read
 
     def _encode(self, value: Any, normal: bool = False) -> bytes:
-        back = self._read(encode_value(_stored(value, (), False)))
-        if isinstance(back, Unreadable):
-            raise TypeError(f"the value cannot be stored: {back.reason}") from back.__cause__
+        first = encode_value(_stored(value, (), False))
+        back = self._read_back(first)
         if lost := _difference(value, back, ()):
             raise TypeError(f"the value cannot be stored with {self._name}: {lost}")
         # The copy has the declared types, such as 1.0 where the value has 1 for a float.
-        return encode_value(_stored(back, (), normal))
+        data = encode_value(_stored(back, (), normal))
+        if data != first:
+            self._read_back(data)
+        return data
+
+    def _read_back(self, data: bytes) -> Any:
+        back = self._read(data)
+        if isinstance(back, Unreadable):
+            raise TypeError(f"the value cannot be stored: {back.reason}") from back.__cause__
+        return back
 
     def _read(self, data: bytes) -> Any:
         try:
@@ -142,10 +150,12 @@ def _hook(kind: Any, value: Any) -> Any:
 
 def _names_pydantic(kind: Any) -> bool:
     """Whether a type has a class, or a constraint, of pydantic in it."""
-    module = getattr(kind, "__module__", None) or ""
+    if "pydantic" not in sys.modules:
+        return False
     if hasattr(kind, "__get_pydantic_core_schema__") or hasattr(kind, "__pydantic_validator__"):
         return True
-    return module.startswith("pydantic") or any(map(_names_pydantic, get_args(kind)))
+    package = str(getattr(kind, "__module__", "")).partition(".")[0]
+    return package in ("pydantic", "pydantic_core") or any(map(_names_pydantic, get_args(kind)))
 
 
 def _validator(kind: Any) -> Callable[[Any], Any]:
@@ -162,10 +172,10 @@ def _reads_names() -> bool:
     return "validate_by_name" in sys.modules["pydantic"].ConfigDict.__annotations__
 
 
-def _reason(error: Exception) -> str:
+def _reason(error: Any) -> str:
     """Says in one line what does not fit, and where. pydantic's own text has several, with the value."""
-    if isinstance(error, getattr(sys.modules.get("pydantic_core"), "ValidationError", ())):
-        first = getattr(error, "errors")()[0]  # noqa: B009 - pydantic is not imported here
+    if "pydantic_core" in sys.modules and type(error) is sys.modules["pydantic_core"].ValidationError:
+        first = error.errors()[0]
         return f"{first['msg']} - at `{'.'.join(map(str, ('$', *first['loc'])))}`"
     return str(error) if isinstance(error, msgspec.ValidationError) else f"{type(error).__name__}: {error}"
 
@@ -211,12 +221,11 @@ def _stored_scalar(value: Any, path: Path, normal: bool) -> Any:
         return float(value) + 0.0 if normal else float(value)  # The sum is never -0.0.
     if isinstance(value, Decimal):
         return _normal_decimal(value) if normal and value.is_finite() else str(value)
-    if isinstance(value, datetime):
+    if isinstance(value, datetime) and value.utcoffset() is not None:
         moment = datetime.combine(value.date(), value.timetz())  # Test tools have subclasses.
-        if moment.utcoffset() is None:
-            return moment.isoformat()
-        with suppress(OverflowError):
-            return moment.astimezone(UTC) if normal else moment
+        if normal:
+            with suppress(OverflowError):
+                return moment.astimezone(UTC)
         return moment
     if isinstance(value, date):
         return value.isoformat()

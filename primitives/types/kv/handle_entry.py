@@ -1,0 +1,28 @@
+"""The entries of a key space, as users get them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Generic
+
+from quorate.primitives.handles.values import V
+from quorate.primitives.public import publish
+
+
+@dataclass(frozen=True, slots=True)
+class KvEntry(Generic[V]):
+    """The value of a key, with its revisions and its lease."""
+
+    value: V
+    """A ``quorate.Unreadable`` if the stored bytes are no value."""
+    revision: int
+    """The revision of the change that set the value: etcd's ``mod_revision``."""
+    created: int
+    """The revision of the change that created the entry: etcd's ``create_revision``."""
+    changes: int
+    """How often the value was set since then, from 1 on: etcd's ``version``."""
+    lease: int | None
+    """The number of the lease with which the entry ends, or None."""
+
+
+publish(KvEntry)
