@@ -2042,6 +2042,9 @@ class Group(Handle, Generic[V, M, R]):
     Members receive messages and acknowledge them: :meth:`send` to one, :meth:`send_any`, :meth:`send_all`.
     Senders need not be members.
 
+    In Python, ``type=`` is the class of the metadata. ``message_type=`` and ``reply_type=`` are those of
+    messages and replies.
+
     These are groups of your programs. A *Raft group* is something else: nodes that replicate a part of all
     data. On the command line, this type is ``quorate client-group``, and ``quorate group`` is about Raft
     groups.

@@ -303,3 +303,13 @@ def test_members_of_enums_serve_as_names_keys_and_values(run: Run) -> None:
         await done(names.work_queue("jobs").submit(Word.NAME, priority=Level.HIGH))
 
     run(scenario)
+
+
+def test_members_of_enums_serve_as_names_in_the_calls_of_a_client(node: Node) -> None:
+    with quorate.blocking.connect(node.url, namespace=Word.NAME, name=Word.NAME) as client:
+        with client.locks(Word.NAME, Word.PATH), client.together(Word.NAME).map(Word.NAME).lock(Level.HIGH):
+            assert client.exists(Word.PATH, namespace=Word.NAME)
+            assert "/path" in [one.name for one in client.primitives(namespace=Word.NAME)]
+        client.etcd(Word.PATH, namespace=Word.PATH).put(Word.NAME, Word.PATH)
+        assert client.etcd("/path", namespace="/path").get("name") == b"/path"
+        assert client.delete_namespace(Word.PATH) == 1
