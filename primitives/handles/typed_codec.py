@@ -44,6 +44,7 @@ _EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
 """The normal form of a Decimal has an exponent only if it would need more zeros than this."""
 _MISSING: Final = object()
+_UNSET: Final = msgspec.UNSET
 
 
 class TypedCodec(Codec):
@@ -191,16 +192,16 @@ def _stored(value: Any, path: Path, normal: bool) -> Any:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if isinstance(value, Enum):
         return _stored(value.value, path, normal)
-    if _is_model(value):
-        return _stored(_dumped(value), path, normal)
     if (fields := _fields(value)) is not None:
+        if _is_model(value):
+            return _stored(_dumped(value), path, normal)
         return _stored_record(value, fields, path, normal)
     if isinstance(value, Mapping):
         keys = sorted(((_stored_key(key, path, normal), key) for key in value), key=lambda pair: pair[0])
         return {text: _stored(value[key], (*path, text), normal) for text, key in keys}
-    if isinstance(value, list | tuple):
+    if isinstance(value, (list, tuple)):
         return [_stored(part, (*path, at), normal) for at, part in enumerate(value)]
-    if isinstance(value, set | frozenset):
+    if isinstance(value, (set, frozenset)):
         return sorted([_stored(part, (*path, at), normal) for at, part in enumerate(value)], key=_rank)
     return _stored_scalar(value, path, normal)
 
@@ -217,6 +218,8 @@ def _stored_record(value: Any, fields: dict[str, Any], path: Path, normal: bool)
 
 
 def _stored_scalar(value: Any, path: Path, normal: bool) -> Any:
+    if isinstance(value, _TEXTS):
+        return msgspec.to_builtins(value)
     if isinstance(value, float):
         return float(value) + 0.0 if normal else float(value)  # The sum is never -0.0.
     if isinstance(value, Decimal):
@@ -229,8 +232,6 @@ def _stored_scalar(value: Any, path: Path, normal: bool) -> Any:
         return moment
     if isinstance(value, date):
         return value.isoformat()
-    if isinstance(value, _TEXTS):
-        return msgspec.to_builtins(value)
     if isinstance(value, bytearray):
         return bytes(value)
     if isinstance(value, str | bytes | int):
@@ -264,7 +265,7 @@ def _rank(stored: Any) -> tuple[int, Any]:
 
 
 def _is_model(value: Any) -> bool:
-    return isinstance(value, getattr(sys.modules.get("pydantic.main"), "BaseModel", ()))
+    return hasattr(type(value), "__pydantic_root_model__")
 
 
 def _dumped(model: Any) -> Any:
@@ -276,24 +277,31 @@ def _dumped(model: Any) -> Any:
         if model.__pydantic_root_model__:
             return model.root
         declared = type(model).model_fields
-        return {name: part for name, part in model if name not in declared or not declared[name].exclude}
+        own = {name: getattr(model, name) for name, field in declared.items() if not field.exclude}
+        return own | (model.__pydantic_extra__ or {})
 
 
 def _fields(value: Any) -> dict[str, Any] | None:
     """Returns the fields that a record has set. None if the value is no record."""
-    kind = type(value)
-    if hasattr(kind, "__dataclass_fields__"):
-        names = [field.name for field in dataclasses.fields(value)]
-    elif hasattr(kind, "__attrs_attrs__"):
-        names = [field.name for field in kind.__attrs_attrs__]
-    elif isinstance(value, msgspec.Struct):
-        names = list(value.__struct_fields__)
-    elif _is_model(value):
-        return {**dict(value), **(value.__pydantic_private__ or {})}
-    else:
+    kind: Any = type(value)
+    names = _field_names(kind)
+    if names is None:
         return None
-    found = {name: getattr(value, name, msgspec.UNSET) for name in names}
-    return {name: part for name, part in found.items() if part is not msgspec.UNSET}
+    found = {name: part for name in names if (part := getattr(value, name, _UNSET)) is not _UNSET}
+    if _is_model(value):
+        found |= (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
+    return found
+
+
+@lru_cache(maxsize=1024)
+def _field_names(kind: Any) -> tuple[str, ...] | None:
+    if dataclasses.is_dataclass(kind):
+        return tuple(field.name for field in dataclasses.fields(kind))
+    if hasattr(kind, "__attrs_attrs__"):
+        return tuple(field.name for field in kind.__attrs_attrs__)
+    if issubclass(kind, msgspec.Struct):
+        return tuple(kind.__struct_fields__)
+    return tuple(kind.model_fields) if hasattr(kind, "__pydantic_root_model__") else None
 
 
 def _difference(value: Any, back: Any, path: Path) -> str:
@@ -322,7 +330,7 @@ def _difference(value: Any, back: Any, path: Path) -> str:
 
 def _parts(value: Any) -> Mapping[Any, Any] | None:
     """The parts of a record, dict, list or tuple, by name or index. None for other values."""
-    if isinstance(value, list | tuple):
+    if isinstance(value, (list, tuple)):
         return dict(enumerate(value))
     return value if isinstance(value, Mapping) else _fields(value)
 
@@ -330,6 +338,8 @@ def _parts(value: Any) -> Mapping[Any, Any] | None:
 def _is_same(value: Any, back: Any) -> bool:
     if isinstance(value, datetime) and isinstance(back, datetime):
         return value.isoformat() == back.isoformat()  # In a repeated hour, == is false across zones.
+    if isinstance(value, time) and value.tzinfo is not None and value.utcoffset() is None:
+        return False  # Without a date, a named zone has no offset.
     if isinstance(value, float | Decimal) and type(value) is type(back) and str(value) == str(back):
         return True  # NaN does not equal itself.
     return bool(value == back) and isinstance(value, bool) == isinstance(back, bool)

@@ -10,6 +10,7 @@ from collections import Counter, OrderedDict, defaultdict
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal
+from functools import cached_property
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Annotated, Any, Generic, Literal, NamedTuple, NewType, NotRequired, TypedDict, TypeVar
@@ -22,6 +23,7 @@ import pydantic
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from pydantic.alias_generators import to_camel
 
 from quorate import TooLarge, Unreadable
 from quorate.primitives.handles.values import PLAIN, codec_of
@@ -139,6 +141,14 @@ class Aliased(pydantic.BaseModel):
     taken: int = pydantic.Field(0, validation_alias="Taken")
 
 
+class Camel(pydantic.BaseModel, alias_generator=to_camel, serialize_by_alias=True):
+    user_name: str
+
+    @cached_property
+    def itself(self) -> Camel:
+        return self
+
+
 class Site(pydantic.BaseModel, extra="allow"):
     url: pydantic.HttpUrl
     address: IPv4Address
@@ -229,6 +239,7 @@ FORMS: list[tuple[Any, Any, Any]] = [
         Site, Site(url="https://example.org/", address="127.0.0.1", folder="/srv", more=1),
         {"address": "127.0.0.1", "folder": "/srv", "more": 1, "url": "https://example.org/"},
     ),
+    (Camel, Camel(userName="ann").itself, {"userName": "ann"}),
     (OpenLogin, OpenLogin(password="x"), {"password": "x"}),
     (Line | Checked, Checked(1), {"n": 1}),
     (dict[int, Line], {1: LINE}, {"1": PRICE}),
@@ -264,6 +275,7 @@ def test_a_value_has_its_stored_form_and_comes_back_as_it_was(kind: Any, value: 
     (str, Color.RED, "Color"),
     (bytes, "AAAA", "bytes"),
     (date, NOON, "date"),
+    (time, time(12, tzinfo=ZoneInfo("Europe/Berlin")), "another value"),
     (float, (1 << 53) + 1, "int"),
     (Decimal, 0.1, "float"),
     (list[int], (1,), "tuple"),
