@@ -24,7 +24,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Final, TypeVar
 from uuid import uuid4
 
@@ -32,7 +32,7 @@ from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
 from apscheduler.schedulers.base import STATE_STOPPED
 
-from quorate.ops.integrations.clients import await_end, shared_client
+from quorate.ops.integrations.clients import Shared, await_end
 from quorate.ops.integrations.mirror import Mirror
 from quorate.ops.integrations.outages import outage_of
 from quorate.ops.integrations.settings import check_options, check_seconds
@@ -40,6 +40,7 @@ from quorate.primitives.errors import QuorateError, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.types.map.handle import Entry
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.router.blocking.handles_generated import Client, Map
 
 T = TypeVar("T")
 
@@ -98,13 +99,14 @@ class _Unloadable:
 
 
 def _timed(method: Callable[..., T]) -> Callable[..., T]:
-    """Notes how long a program's call waits. It holds a lock meanwhile that the scheduler's loop needs."""
+    """Notes how long a program's call waits. It holds a lock meanwhile that the scheduler's loop needs.
+    Repeats the call if the client is replaced."""
 
     @wraps(method)
     def call(store: JobStore, /, *arguments: Any, **options: Any) -> T:
         began = time.time()
         try:
-            return method(store, *arguments, **options)
+            return store._shared.call(lambda _: method(store, *arguments, **options))
         finally:
             if (ended := time.time()) - began > CLAIM_WAIT_S:
                 store._slow_calls.append((began, ended))
@@ -137,10 +139,9 @@ class JobStore(BaseJobStore):
             raise ValueError(f"pickle_protocol is {pickle_protocol!r}; give 0 to {pickle.HIGHEST_PROTOCOL}")
         self.pickle_protocol = pickle_protocol
         self._timeout: Final = check_seconds("the job store's timeout", timeout)
-        self._client: Final = shared_client(url, options)
-        self._jobs: Final = self._client.map(map, pinned=True)
+        self._shared: Final = Shared(url, options, partial(Client.map, name=map, pinned=True))
         self._woken: Final = threading.Event()
-        self._mirror: Final = Mirror(self._client, self._jobs, self._wake)
+        self._mirror = Mirror(*self._shared.current(), self._wake)
         self._due_at: Final[dict[str, datetime]] = {}
         self._heap: list[tuple[datetime, str]] = []
         """The items of ``_due_at``, and outdated ones."""
@@ -150,6 +151,11 @@ class JobStore(BaseJobStore):
         self._repeated: Final[dict[str, float]] = {}
         """The ``waits_since`` of claims that took no effect, and are made again."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
+
+    @property
+    def _jobs(self) -> Map:
+        """The map for the calls of programs. Claims use that of the mirror, whose revisions they have."""
+        return self._shared.current()[1]
 
     # --- Calls of programs ----------------------------------------------------------------------------
 
@@ -256,6 +262,9 @@ class JobStore(BaseJobStore):
 
     def get_due_jobs(self, now: datetime) -> list[Any]:
         """Claims the runs that are due, and returns the jobs of those that this scheduler has got."""
+        return self._shared.call(lambda _: self._due_jobs(now))
+
+    def _due_jobs(self, now: datetime) -> list[Any]:
         for job_id in [job_id for job_id, claim in self._claims.items() if claim.job.is_submitted]:
             self._drop(job_id)
         self._read_changes()
@@ -281,7 +290,7 @@ class JobStore(BaseJobStore):
         """Returns when the scheduler has to look again. An error here would end the scheduler's thread, so it
         does not call the cluster."""
         if self._scheduler is None:
-            self._read_changes()
+            self._shared.call(lambda _: self._read_changes())
         times = [claim.ask_at for claim in self._claims.values() if claim.ask_at is not None]
         times += [claim.job.next_run_time for claim in self._claims.values() if claim.is_won]
         if (first := self._first()) is not None:
@@ -296,7 +305,7 @@ class JobStore(BaseJobStore):
         end = time.monotonic() + self._timeout
         for claim in unused:
             try:
-                with outage_of(self._client, self._jobs.name).heeded(None):
+                with outage_of(self._mirror.client, self._jobs.name).heeded(None):
                     await_end(claim.call, max(0.0, end - time.monotonic()))
                     left = max(0.0, end - time.monotonic())
                     self._jobs.compare_and_set(claim.job.id, claim.after, claim.before.value, timeout=left)
@@ -311,6 +320,12 @@ class JobStore(BaseJobStore):
             self._scheduler.wakeup()
 
     def _read_changes(self) -> None:
+        client, jobs = self._shared.current()
+        if client is not self._mirror.client:  # The jobs have gone with their cluster.
+            self._mirror.close()
+            self._mirror = Mirror(client, jobs, self._wake)
+            for known in (self._due_at, self._claims, self._repeated, self._unloadable):
+                known.clear()
         for job_id in self._mirror.update() if self._scheduler is not None else self._list():
             self._repeated.pop(job_id, None)
             self._schedule(job_id)
@@ -360,8 +375,8 @@ class JobStore(BaseJobStore):
             self._leave(job_id, stored.value, error)
             self._schedule(job_id)
             return None
-        ttl = _ttl(after)
-        call = self._client.submit(self._jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
+        client, jobs, ttl = self._mirror.client, self._mirror.source, _ttl(after)
+        call = client.submit(jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
         return _Claim(job, stored, after, call, waits_since or time.time() - self._delay_of(job))
 
     def _delay_of(self, job: _ClaimedJob) -> float:
@@ -375,7 +390,7 @@ class JobStore(BaseJobStore):
     def _settle(self, job_id: str, claim: _Claim, now: datetime) -> None:
         """Takes the answer to a claim, if there is one. Drops the claim if it is lost."""
         if claim.ask_at is not None and claim.ask_at <= now:
-            claim.call, claim.ask_at = self._client.submit(self._jobs.entry, job_id), None
+            claim.call, claim.ask_at = self._mirror.client.submit(self._mirror.source.entry, job_id), None
             claim.call.add_done_callback(self._wake)
         if claim.is_won or claim.ask_at is not None or not claim.call.done():
             return

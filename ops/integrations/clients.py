@@ -1,23 +1,36 @@
-"""The clients that a process shares among all connections, backends and stores that a tool opens."""
+"""The clients that a process shares among all connections, backends and stores that a tool opens.
+
+When another cluster takes the place of a client's own, as after ``quorate dev`` restarts with new data, that
+client is *replaced*: it is closed, and the tools go on with a new one. See :class:`Shared`.
+"""
 
 from __future__ import annotations
 
+import logging
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future, wait
-from typing import Any, Final, TypeVar
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, Final, Generic, TypeVar
 
-from quorate.router.blocking.client import connect
+from quorate.primitives.errors import ClientClosed, QuorateError
+from quorate.router.blocking.client import connect, end_with
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import reached
 
 T = TypeVar("T")
+R = TypeVar("R")
 
 SCHEMES: Final = ("quorate", "quorates")
 CLIENT_OPTIONS: Final = ("session_timeout", "namespace", "name", "tls", "token", "plaintext_token", "tracing")
 """The settings of a tool that are arguments of ``quorate.blocking.connect``."""
 
-_clients: Final[dict[tuple[object, ...], Client]] = {}
+logger: Final = logging.getLogger("quorate.clients")
+
+_clients: Final[dict[object, Client]] = {}
+"""The first client by its URL and options, and each later one by the client that it replaces."""
+_replaced: Final[set[Client]] = set()
 
 
 def is_cluster_url(url: object) -> bool:
@@ -27,12 +40,60 @@ def is_cluster_url(url: object) -> bool:
 
 def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
     """Returns this process's client for a URL and the ``CLIENT_OPTIONS`` among ``settings``. It connects at
-    its first call, anew in a forked process, and stays open until the process exits. Without a URL it takes
-    ``QUORATE_URL``. Raises ValueError for an invalid URL or option."""
+    its first call, anew in a forked process, and stays open until the process exits or it is replaced.
+    Without a URL it takes ``QUORATE_URL``. Raises ValueError for an invalid URL or option."""
     options = {name: settings[name] for name in CLIENT_OPTIONS if name in settings}
-    key = (url, *options.items())
+    key: object = (url, *options.items())
     # No lock, which a fork could copy while it is held: a client that loses the race has never connected.
-    return _clients.get(key) or _clients.setdefault(key, connect(url, **options))
+    while is_replaced(client := _clients.get(key) or _clients.setdefault(key, connect(url, **options))):
+        key = client
+    return client
+
+
+def is_replaced(client: Client) -> bool:
+    """Whether another cluster has taken the addresses of a shared client. If so, closes the client. Any
+    thread may call it. It neither waits nor connects."""
+    running = client._sessions.connection._client
+    mismatch = None if running is None or client in _replaced else running.driver.core._routes.mismatch
+    if mismatch is not None:
+        _replaced.add(client)
+        logger.warning("another cluster has taken the addresses of a client, so a new one is opened")
+        end_with(client, ClientClosed(str(mismatch)))
+    return client in _replaced
+
+
+@contextmanager
+def until_replaced(client: Client) -> Iterator[None]:
+    """A block that ends without an error if a call fails because ``client`` is replaced. The caller then
+    repeats the block with the new client. That is safe: no call of the block has reached the new cluster."""
+    try:
+        yield
+    except QuorateError:
+        if not is_replaced(client):
+            raise
+
+
+class Shared(Generic[T]):
+    """The handles that a tool opens with a shared client. They are opened again when that is replaced."""
+
+    def __init__(self, url: str | None, settings: Mapping[str, Any], opener: Callable[[Client], T]) -> None:
+        """Raises the errors of :func:`shared_client` and of ``opener``."""
+        self._find: Final = partial(shared_client, url, dict(settings))
+        self._opener: Final = opener
+        self._last = (client := self._find()), opener(client)
+
+    def current(self) -> tuple[Client, T]:
+        """Returns the client that is not replaced, and its handles."""
+        if is_replaced(self._last[0]):
+            self._last = (client := self._find()), self._opener(client)
+        return self._last
+
+    def call(self, work: Callable[..., R], /, *arguments: Any, **options: Any) -> R:
+        """Calls ``work`` with the handles and the arguments, and again if their client is replaced."""
+        while True:
+            client, handles = self.current()
+            with until_replaced(client):
+                return work(handles, *arguments, **options)
 
 
 def await_end(call: Future[Any], seconds: float | None) -> None:

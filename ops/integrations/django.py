@@ -7,6 +7,7 @@ import logging
 import pickle
 from collections.abc import Callable, Collection, Iterable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async
@@ -14,12 +15,12 @@ from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.management.base import BaseCommand, CommandError
 
-from quorate.ops.integrations.clients import call_each, shared_client
+from quorate.ops.integrations.clients import Shared, call_each
 from quorate.ops.integrations.outages import TRANSIENT, outage_of
 from quorate.ops.integrations.parts import LargeMap, is_large
 from quorate.ops.integrations.settings import check_options, check_seconds, time_to_live
 from quorate.primitives.errors import SessionLost, TooLarge
-from quorate.router.blocking.handles_generated import Grant
+from quorate.router.blocking.handles_generated import Client, Grant, Lock
 
 BUSY: Final = 75
 """The exit code of a command whose lock is taken: EX_TEMPFAIL."""
@@ -49,22 +50,24 @@ class Cache(BaseCache):
         if type(self._is_lenient) is not bool:
             raise ValueError(f"the cache's outage_is_miss is {self._is_lenient!r}; give True or False")
         name = options.get("map", f"django cache {self.key_prefix}".strip())
-        self._client: Final = shared_client(location or None, options)
-        self._large: Final = LargeMap(self._client, name)
-        self._map: Final = self._large.map
-        self._outage: Final = outage_of(self._client, name)
+        self._large: Final = Shared(location or None, options, partial(LargeMap, name=name))
 
     def _key(self, key: Any, version: int | None) -> str | bytes:
         text: str = self.make_and_validate_key(key, version)
         return text if len(text.encode()) <= 1024 else hashlib.sha256(text.encode()).digest()
 
-    def _ask(self, miss: Any, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
-        """Makes a call. With ``outage_is_miss``, returns ``miss`` if the cluster does not serve it."""
+    def _ask(self, miss: Any, work: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
+        """Calls ``work`` with the ``LargeMap``, the arguments and a timeout. With ``outage_is_miss``, returns
+        ``miss`` if the cluster does not serve it."""
         if not self._is_lenient:
-            return method(*arguments, **options, timeout=self._wait)
+            return self._large.call(work, *arguments, **options, timeout=self._wait)
+
+        def leniently(large: LargeMap) -> Any:
+            with outage_of(large.client, large.map.name).heeded(LENIENT_S):
+                return work(large, *arguments, **options, timeout=self._wait)
+
         try:
-            with self._outage.heeded(LENIENT_S):
-                return method(*arguments, **options, timeout=self._wait)
+            return self._large.call(leniently)
         except TRANSIENT as error:
             logger.warning("the cache takes an outage for a miss: %s", error)
             return miss
@@ -75,43 +78,26 @@ class Cache(BaseCache):
         return None if seconds is None else time_to_live(max(0.0, float(seconds)))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        stored = self._ask(None, self._large.get, self._key(key, version))
+        stored = self._ask(None, LargeMap.get, self._key(key, version))
         return default if stored is None else _decode(stored)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         wanted: dict[Any, Any] = {self._key(key, version): key for key in keys}
-        return {wanted[key]: _decode(v) for key, v in self._ask({}, self._large.get_many, wanted).items()}
+        return {wanted[key]: _decode(v) for key, v in self._ask({}, LargeMap.get_many, wanted).items()}
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
-        return bool(self._ask(False, self._map.contains, self._key(key, version)))
+        return bool(self._ask(False, _contains, self._key(key, version)))
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             return not self.has_key(key, version)
-        return bool(self._ask(False, self._add, self._key(key, version), _encode(value), ttl))
-
-    def _add(self, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
-        try:
-            with self._large.stored(key, value, ttl, timeout=timeout) as stored:
-                return self._map.put_if_absent(key, stored, ttl=ttl, timeout=timeout)
-        except TooLarge as error:
-            _report_dropped(key, error)
-            return False
+        return bool(self._ask(False, _add, self._key(key, version), _encode(value), ttl))
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             self.delete(key, version)
         else:
-            self._ask(False, self._set, self._key(key, version), _encode(value), ttl)
-
-    def _set(self, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
-        try:
-            self._large.put(key, value, ttl=ttl, timeout=timeout)
-        except TooLarge as error:
-            _report_dropped(key, error)
-            self._large.remove(key, timeout=timeout)  # Its former value is out of date.
-            return False
-        return True
+            self._ask(False, _set, self._key(key, version), _encode(value), ttl)
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -121,41 +107,29 @@ class Cache(BaseCache):
             return []
         given = {self._key(key, version): key for key in data}
         items = {key: _encode(data[own]) for key, own in given.items()}
-        return [given[key] for key in self._ask(given, self._set_many, items, ttl)]
-
-    def _set_many(self, items: dict[Any, int | bytes], ttl: float | None, *, timeout: float) -> list[Any]:
-        small: dict[Any, Any] = {key: value for key, value in items.items() if not is_large(value)}
-        self._map.put_many(small, ttl=ttl, timeout=timeout)
-        self._large.discard_former(small, timeout=timeout)
-        large = (key for key in items if key not in small)
-        return [key for key in large if not self._set(key, items[key], ttl, timeout=timeout)]
+        return [given[key] for key in self._ask(given, _set_many, items, ttl)]
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             return self.delete(key, version)
-        return bool(self._ask(False, self._large.set_ttl, self._key(key, version), ttl))
+        return bool(self._ask(False, LargeMap.set_ttl, self._key(key, version), ttl))
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         total: int | None = None
         with suppress(KeyError):
-            total = self._ask(None, self._map.increment, self._key(key, version), delta, create=False)
+            total = self._ask(None, _increment, self._key(key, version), delta)
         if total is None:
             raise ValueError(f"Key '{key}' not found; add it before you increment it")
         return total
 
     def delete(self, key: Any, version: int | None = None) -> bool:
-        return bool(self._ask(False, self._large.remove, self._key(key, version)))
+        return bool(self._ask(False, LargeMap.remove, self._key(key, version)))
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        self._ask(None, self._delete_many, {self._key(key, version) for key in keys})
-
-    def _delete_many(self, keys: Collection[Any], *, timeout: float) -> None:
-        call_each(self._client, REMOVALS, self._map.remove, zip(keys), timeout=timeout)
-        self._large.discard_former(keys, timeout=timeout)
+        self._ask(None, _delete_many, {self._key(key, version) for key in keys})
 
     def clear(self) -> None:
-        self._ask(None, self._map.clear)
-        self._ask(None, self._large.discard_former, None)
+        self._ask(None, _clear)
 
     # Django's own async versions work key by key, and its aincr reads and then writes.
     async def aincr(self, *args: Any, **kwargs: Any) -> Any:
@@ -169,6 +143,51 @@ class Cache(BaseCache):
 
     async def adelete_many(self, *args: Any, **kwargs: Any) -> Any:
         return await sync_to_async(self.delete_many)(*args, **kwargs)
+
+
+def _contains(large: LargeMap, key: Any, *, timeout: float) -> bool:
+    return large.map.contains(key, timeout=timeout)
+
+
+def _add(large: LargeMap, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+    try:
+        with large.stored(key, value, ttl, timeout=timeout) as stored:
+            return large.map.put_if_absent(key, stored, ttl=ttl, timeout=timeout)
+    except TooLarge as error:
+        _report_dropped(key, error)
+        return False
+
+
+def _set(large: LargeMap, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+    try:
+        large.put(key, value, ttl=ttl, timeout=timeout)
+    except TooLarge as error:
+        _report_dropped(key, error)
+        large.remove(key, timeout=timeout)  # Its previous value is out of date.
+        return False
+    return True
+
+
+def _set_many(large: LargeMap, items: dict[Any, Any], ttl: float | None, *, timeout: float) -> list[Any]:
+    small = {key: value for key, value in items.items() if not is_large(value)}
+    large.map.put_many(small, ttl=ttl, timeout=timeout)
+    large.discard_former(small, timeout=timeout)
+    others = (key for key in items if key not in small)
+    return [key for key in others if not _set(large, key, items[key], ttl, timeout=timeout)]
+
+
+def _increment(large: LargeMap, key: Any, delta: int, *, timeout: float) -> int:
+    return large.map.increment(key, delta, create=False, timeout=timeout)
+
+
+def _delete_many(large: LargeMap, keys: Collection[Any], *, timeout: float) -> None:
+    call_each(large.client, REMOVALS, large.map.remove, zip(keys), timeout=timeout)
+    large.discard_former(keys, timeout=timeout)
+
+
+def _clear(large: LargeMap, *, timeout: float) -> None:
+    large.map.clear(timeout=timeout)
+    large.discard_former(None, timeout=timeout)
 
 
 def _report_dropped(key: Any, error: TooLarge) -> None:
@@ -206,19 +225,23 @@ class LockedCommand(BaseCommand):
         if not (seconds := options.get("lock_wait", 0)) >= 0:
             raise CommandError(f"--lock-wait is {seconds}; give a number of seconds from 0")
         check_options("QUORATE_OPTIONS", client_options := getattr(settings, "QUORATE_OPTIONS", {}))
-        client = shared_client(getattr(settings, "QUORATE_URL", None), client_options)
-        lock = client.lock(self.lock_name or f"django command {type(self).__module__.rpartition('.')[2]}")
-        try:
-            grant = lock.try_acquire(timeout=max(seconds, 30))
-        except TimeoutError:
-            raise CommandError(f"no answer for the lock {lock.name!r}; check QUORATE_URL") from None
-        try:
-            self.grant = grant or lock.acquire(timeout=seconds)
-        except TimeoutError:
-            text = f"another process has the lock {lock.name!r}; try later, or wait with --lock-wait"
-            raise CommandError(text, returncode=BUSY) from None
+        name = self.lock_name or f"django command {type(self).__module__.rpartition('.')[2]}"
+        lock = Shared(getattr(settings, "QUORATE_URL", None), client_options, partial(Client.lock, name=name))
+        self.grant = lock.call(_acquire, seconds)
         try:
             with self.grant:
                 return super().execute(*args, **options)
         except SessionLost as error:
-            raise CommandError(f"lost the lock {lock.name!r}; check what the command has done") from error
+            raise CommandError(f"lost the lock {name!r}; check what the command has done") from error
+
+
+def _acquire(lock: Lock, seconds: float) -> Grant:
+    try:
+        grant = lock.try_acquire(timeout=max(seconds, 30))
+    except TimeoutError:
+        raise CommandError(f"no answer for the lock {lock.name!r}; check QUORATE_URL") from None
+    try:
+        return grant or lock.acquire(timeout=seconds)
+    except TimeoutError:
+        text = f"another process has the lock {lock.name!r}; try later, or wait with --lock-wait"
+        raise CommandError(text, returncode=BUSY) from None

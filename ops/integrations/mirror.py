@@ -22,8 +22,8 @@ class Mirror:
     """
 
     def __init__(self, client: Client, source: Map, wake: Callable[[], object]) -> None:
-        self._client: Final = client
-        self._source: Final = source
+        self.client: Final = client
+        self.source: Final = source
         self._wake: Final = wake
         self._inbox: _Inbox | None = None
         self.entries: Final[dict[Any, Event]] = {}
@@ -39,7 +39,7 @@ class Mirror:
         """Applies the changes that have arrived, and returns their keys. Does not wait for the cluster.
         Raises the error that ended the watch, unless listing again cures it; the next call tries again."""
         if self._inbox is None:
-            self._inbox, self.began_at = _Inbox(self._client, self._source, self._wake), time.time()
+            self._inbox, self.began_at = _Inbox(self.client, self.source, self._wake), time.time()
         inbox = self._inbox
         try:
             events = inbox.take()

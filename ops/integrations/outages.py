@@ -7,15 +7,18 @@ multiply the wait.
 
 from __future__ import annotations
 
+import logging
 import os
 import sys
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from quorate.ops.integrations.clients import is_replaced
 from quorate.primitives.errors import (
     ClientClosed,
     OutcomeUnknown,
@@ -36,6 +39,9 @@ CONNECT_S: Final = 4.0
 REFUSED: Final = 0.5
 SILENT: Final = 2.5
 """After how many connection timeouts the cluster is down: if every node refuses, and otherwise."""
+RETRY_SECONDS: Final = 0.5
+
+logger: Final = logging.getLogger("quorate.outages")
 
 
 class ClusterDown(TimeoutError):
@@ -107,6 +113,35 @@ _outages: Final[dict[Client, Outage]] = {}
 def outage_of(client: Client, name: str) -> Outage:
     """Returns the client's :class:`Outage`. ``name`` is a primitive that the client may read."""
     return _outages.get(client) or _outages.setdefault(client, Outage(client, name))
+
+
+def persist(
+    client: Client, then: Callable[[Any], object], method: Callable[..., Any], /, *arguments: Any,
+    **options: Any,
+) -> None:
+    """Starts a call that does no harm twice, and repeats it after transient errors. Then calls ``then`` with
+    the result, or with None if the call cannot succeed."""
+
+    def start() -> None:
+        try:
+            client.submit(method, *arguments, **options).add_done_callback(finish)
+        except ClientClosed:  # The process exits, or the client is replaced. Its session has ended.
+            then(None)
+
+    def finish(call: Future[Any]) -> None:
+        error = call.exception()
+        if error is None:
+            then(call.result())
+        elif isinstance(error, TRANSIENT) and not is_replaced(client):
+            logger.warning("%s() failed and is repeated: %s", method.__name__, error)
+            pause = threading.Timer(RETRY_SECONDS, start)
+            pause.daemon = True
+            pause.start()
+        else:
+            logger.error("%s() failed: %s", method.__name__, error)
+            then(None)
+
+    start()
 
 
 def is_in_task() -> bool:

@@ -211,6 +211,7 @@ class LargeMap:
     """A map whose texts and bytes may have 64 MiB. No value is None."""
 
     def __init__(self, client: Client, name: str) -> None:
+        self.client: Final = client
         self.map: Final = client.map(name)
         self.parts: Final = parts_of(client, f"{name}/parts")
 

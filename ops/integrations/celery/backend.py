@@ -24,11 +24,12 @@ from quorate.ops.integrations.celery.results.options import read_options
 from quorate.ops.integrations.celery.results.recovery import guard_chord_task
 from quorate.ops.integrations.celery.results.retries import BackendDown, is_transient, logger, retrying
 from quorate.ops.integrations.celery.results.waiting import KeyFollower
-from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.clients import Shared, until_replaced
 from quorate.ops.integrations.outages import outage_of
 from quorate.ops.integrations.parts import LargeMap
 from quorate.ops.integrations.settings import time_to_live
 from quorate.primitives.errors import TooLarge
+from quorate.router.blocking.handles_generated import Client
 
 Meta = dict[str, Any]
 """Celery's record of a task: ``status``, ``result``, ``traceback`` and more."""
@@ -72,19 +73,21 @@ class Backend(BaseKeyValueStoreBackend):
         settings = app.conf.result_backend_transport_options
         try:
             self._options: Final = read_options(settings)
-            self._client: Final = shared_client(url, settings)
-            self._large: Final = LargeMap(self._client, self._options.map)
+            self._large: Final = Shared(url, settings, partial(LargeMap, name=self._options.map))
         except (TypeError, ValueError, TooLarge) as error:
             raise ImproperlyConfigured(f"Quorate's result backend: {error}") from error
         super().__init__(app, url=url, expires=expires, **kwargs)
         self._ttl: Final = self._ttl_of("result_expires", self.expires)
         self._failure_ttl: Final = self._ttl_of("result_failure_expires")
         self._chord_ttl: Final = self._ttl_of("result_chord_expires")
-        self._outage: Final = outage_of(self._client, self._options.map)
         self._heeds_outages: Final = "call_timeout" not in settings
         self._insist: Final = partial(retrying, self._options.store_timeout)
-        self._chords: Final = Chords(self._large, self._ask, self._insist, self._chord_ttl)
+        self._chords: Final = Shared(url, settings, self._open_chords)
         self._thread: Final = _Thread()
+
+    def _open_chords(self, client: Client) -> Chords:
+        large = LargeMap(client, self._options.map)
+        return Chords(large, partial(self._ask_through, client), self._insist, self._chord_ttl)
 
     def _ttl_of(self, setting: str, given: Any = None) -> float | None:
         """Returns a setting in seconds, or None for no expiry. The default is ``result_expires``."""
@@ -112,33 +115,42 @@ class Backend(BaseKeyValueStoreBackend):
     # --- Entries ----------------------------------------------------------------------------------------
 
     def _ask(self, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
-        """Makes a call for a program that waits for it."""
+        """Calls a method of ``LargeMap`` for a program that waits for it."""
+        return self._large.call(
+            lambda large: self._ask_through(large.client, method, large, *arguments, **options)
+        )
+
+    def _ask_through(
+        self, client: Client, method: Callable[..., Any], /, *arguments: Any, **options: Any
+    ) -> Any:
+        """Makes a call of ``client`` for a program that waits for it."""
         call = partial(retrying, self._options.call_timeout, method, *arguments, **options)
         if not self._heeds_outages:
             return call()
-        with self._outage.heeded(self.app.conf.broker_connection_timeout, BackendDown):
+        outage = outage_of(client, self._options.map)
+        with outage.heeded(self.app.conf.broker_connection_timeout, BackendDown):
             return call()
 
     def get(self, key: str) -> Any:
         """Returns the payload under a key, or None."""
-        return self._ask(self._large.get, key)
+        return self._ask(LargeMap.get, key)
 
     def mget(self, keys: Collection[str]) -> list[Any]:
         """Returns the payload under each key, or None."""
-        found = self._ask(self._large.get_many, keys)
+        found = self._ask(LargeMap.get_many, keys)
         return [found.get(key) for key in keys]
 
     def set(self, key: str, value: str | bytes) -> None:
         """Stores a payload, such as a saved group, for ``result_expires``."""
-        self._ask(self._large.put, key, value, ttl=self._ttl)
+        self._ask(LargeMap.put, key, value, ttl=self._ttl)
 
     def delete(self, key: str) -> None:
         """Removes a payload."""
-        self._ask(self._large.remove, key)
+        self._ask(LargeMap.remove, key)
 
     def expire(self, key: str, value: float | None) -> None:
         """Lets a payload expire in ``value`` seconds, or never with 0 or None."""
-        self._ask(self._large.set_ttl, key, time_to_live(value or None))
+        self._ask(LargeMap.set_ttl, key, time_to_live(value or None))
 
     # --- Storing states ---------------------------------------------------------------------------------
 
@@ -178,17 +190,19 @@ class Backend(BaseKeyValueStoreBackend):
         last, is_small = self._thread, len(payload) <= SMALL_PAYLOAD
         former = last.payload if last.key == key and is_small else None
 
-        def put(timeout: float | None) -> bool:
-            with self._large.stored(key, payload, ttl, timeout=timeout) as value:
-                return self._put(key, former, value, ttl)
+        def put(large: LargeMap, timeout: float | None) -> bool:
+            with large.stored(key, payload, ttl, timeout=timeout) as value:
+                return self._put(large, key, former, value, ttl)
 
-        is_stored = self._insist(put)
+        is_stored = self._large.call(partial(self._insist, put))
         last.key, last.state = key, state
         last.payload = payload if is_stored and is_small and state != states.SUCCESS else None
 
-    def _put(self, key: str, former: str | bytes | None, value: str | bytes, ttl: float | None) -> bool:
+    def _put(
+        self, large: LargeMap, key: str, former: str | bytes | None, value: str | bytes, ttl: float | None
+    ) -> bool:
         """Returns False if the key has a success. ``former`` is what the key probably has."""
-        call, entries = self._insist, self._large.map
+        call, entries = self._insist, large.map
         if former is not None:
             is_stored = call(entries.compare_and_set, key, former, value, ttl=ttl)
         else:
@@ -198,12 +212,12 @@ class Backend(BaseKeyValueStoreBackend):
             if found is None:
                 is_stored = call(entries.put_if_absent, key, value, ttl=ttl)
                 continue
-            payload = call(self._large.whole, key, found.value)
+            payload = call(large.whole, key, found.value)
             if payload is not None and self.decode(payload)["status"] == states.SUCCESS:
                 return False
             is_stored = call(entries.replace, key, value, revision=found.revision, ttl=ttl)
             if is_stored and found.value != value:
-                call(self._large.parts.discard, found.value)
+                call(large.parts.discard, found.value)
         return True
 
     # --- Waiting ----------------------------------------------------------------------------------------
@@ -267,32 +281,35 @@ class Backend(BaseKeyValueStoreBackend):
         tick, ticks = start + interval, 0
         limit = math.inf if timeout is None else timeout
         first_limit = max(limit, FIRST_READ_SECONDS) if limit > 0 else LOOK_SECONDS
-        with KeyFollower(self._client, self._large.map, ids, self._options.watches) as follower:
-            while not follower.is_over:
-                now = time.monotonic()
-                deadline = start + (limit if follower.has_read else first_limit)
-                if now >= deadline:
-                    raise WaitTimeout("The operation timed out.")
-                if now >= tick:
-                    tick, ticks = now + interval, ticks + 1
-                    if max_iterations and ticks >= max_iterations and follower.has_read:
-                        return
-                    if on_interval is not None:
-                        with suppress(BackendDown):  # It reads the parents of a chain's task.
-                            on_interval()
-                for key, found in follower.changes(min(tick, deadline) - now):
-                    if (payload := self._whole(key, found, None if timeout is None else first_limit)) is None:
-                        continue
-                    meta = self.decode_result(payload)
-                    if on_message is not None:
-                        on_message(meta)
-                    if meta["status"] in READY_STATES:
-                        follower.finished(key)
-                        yield ids[key], meta
+        while ids:
+            client, large = self._large.current()
+            with until_replaced(client), KeyFollower(client, large.map, ids, self._options.watches) as keys:
+                while not keys.is_over:
+                    now = time.monotonic()
+                    deadline = start + (limit if keys.has_read else first_limit)
+                    if now >= deadline:
+                        raise WaitTimeout("The operation timed out.")
+                    if now >= tick:
+                        tick, ticks = now + interval, ticks + 1
+                        if max_iterations and ticks >= max_iterations and keys.has_read:
+                            return
+                        if on_interval is not None:
+                            with suppress(BackendDown):  # It reads the parents of a chain's task.
+                                on_interval()
+                    for key, found in keys.changes(min(tick, deadline) - now):
+                        payload = self._whole(large, key, found, None if timeout is None else first_limit)
+                        if payload is None:
+                            continue
+                        meta = self.decode_result(payload)
+                        if on_message is not None:
+                            on_message(meta)
+                        if meta["status"] in READY_STATES:
+                            keys.finished(key)
+                            yield ids.pop(key), meta
 
-    def _whole(self, key: str, found: Any, seconds: float | None) -> Any:
+    def _whole(self, large: LargeMap, key: str, found: Any, seconds: float | None) -> Any:
         try:
-            return retrying(seconds, self._large.whole, key, found)
+            return retrying(seconds, large.whole, key, found)
         except TimeoutError as error:
             raise WaitTimeout("The operation timed out.") from error
 
@@ -302,15 +319,15 @@ class Backend(BaseKeyValueStoreBackend):
         """Stores a chord before its header is sent. This runs a header that is a generator to its end: its
         tasks get other ids if Celery sends them first."""
         group_id, results = header_result_args
-        self._chords.begin(self.get_key_for_chord(group_id), shape_of(results))
+        self._chords.call(Chords.begin, self.get_key_for_chord(group_id), shape_of(results))
 
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
         """Stores the size of a header. Celery calls it before it sends the last task."""
-        self._chords.set_size(self.get_key_for_chord(group_id), chord_size)
+        self._chords.call(Chords.set_size, self.get_key_for_chord(group_id), chord_size)
 
     def add_to_chord(self, chord_id: str, result: Any) -> None:
         """Adds a task to a running chord. The body gets its result after those of the header."""
-        self._chords.add(self.get_key_for_chord(chord_id), shape_of([result]))
+        self._chords.call(Chords.add, self.get_key_for_chord(chord_id), shape_of([result]))
 
     def on_chord_part_return(self, request: Any, state: str, result: Any, **kwargs: Any) -> None:
         """Counts a finished task of a header. After the last one, sends the body or fails it."""
@@ -332,7 +349,7 @@ class Backend(BaseKeyValueStoreBackend):
 
     def _count(self, request: Any) -> None:
         key = self.get_key_for_chord(request.group)
-        self._chords.count(key, request.id, partial(self._send_body, request))
+        self._chords.call(Chords.count, key, request.id, partial(self._send_body, request))
 
     def _send_body(self, request: Any, header: Shape | None) -> None:
         body = maybe_signature(request.chord, app=self.app)
@@ -371,7 +388,7 @@ class Backend(BaseKeyValueStoreBackend):
 
     def _finished(self, ids: dict[str, str]) -> dict[str, Meta]:
         """Takes ids by key. Returns the records of those tasks that have finished, by id."""
-        found = self._insist(self._large.get_many, ids) if ids else {}
+        found = self._large.call(partial(self._insist, LargeMap.get_many), ids) if ids else {}
         try:
             metas = {ids[str(key)]: self.decode_result(payload) for key, payload in found.items()}
         except Exception as error:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import threading
 import time
 from concurrent.futures import Future
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import datetime
 from typing import Any, Final
@@ -31,8 +32,9 @@ from quorate.ops.integrations.celery.timetable import (
     check_name,
     periodic,
 )
+from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.mirror import Mirror
-from quorate.primitives.errors import Compacted, Deleted, QuorateError, Retry
+from quorate.primitives.errors import ClientClosed, Compacted, Deleted, QuorateError, Retry
 from quorate.primitives.types.kv.handle_steps import Check, Put, Remove
 from quorate.router.blocking.handles_generated import Grant
 
@@ -83,9 +85,9 @@ class Scheduler(beat.Scheduler):
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
         self._timetable: Final = Timetable(app, CALL_TIMEOUT_S)
-        self._runs: Final = self._timetable.stored_runs
+        self._stored = self._timetable.stored
         self._woken: Final = threading.Event()
-        self._mirror: Final = Mirror(self._timetable.client, self._timetable.stored_entries, self._woken.set)
+        self._mirror = Mirror(self._stored.client, self._stored.entries, self._woken.set)
         self._asking: Future[Grant] | None = None
         self._grant: Grant | None = None
         self._fence = 0
@@ -107,7 +109,7 @@ class Scheduler(beat.Scheduler):
     @property
     def info(self) -> str:
         """A line for beat's banner."""
-        return f"    . lock -> {self._timetable.lock.name}"
+        return f"    . lock -> {self._stored.lock.name}"
 
     def setup_schedule(self) -> None:
         """Reads ``beat_schedule``. Does not wait for the cluster."""
@@ -144,6 +146,8 @@ class Scheduler(beat.Scheduler):
 
     def _work(self) -> float:
         """Returns the seconds until there is more to do."""
+        if is_replaced(self._stored.client):
+            self._start_over()
         try:
             self._confirm(CALL_TIMEOUT_S)
             if self._grant is None and not self._take_over():
@@ -151,34 +155,45 @@ class Scheduler(beat.Scheduler):
             self._check_lock()
             return self._send_due()
         except _Fenced:
-            logger.warning("beat: lost the lock %r, and waits for it again", self._timetable.lock.name)
+            logger.warning("beat: lost the lock %r, and waits for it again", self._stored.lock.name)
         except (QuorateError, TimeoutError) as error:
             is_final = isinstance(error, QuorateError) and error.retry is Retry.NEVER
-            if is_final and not isinstance(error, Compacted | Deleted):
+            if is_final and not (isinstance(error, Compacted | Deleted) or is_replaced(self._stored.client)):
                 raise
             logger.warning("beat: a call to the cluster failed, so it asks for the lock again: %r", error)
         self._resign()
         return TICK_S
+
+    def _start_over(self) -> None:
+        """Goes on in the cluster that has replaced the previous one. That has no last runs, so each entry
+        counts from now, as after a start. Otherwise it would repeat its last run."""
+        self._resign()
+        self._disconnect()
+        self._stored = self._timetable.stored
+        self._mirror = Mirror(self._stored.client, self._stored.entries, self._woken.set)
+        self._added.clear()
+        for name, entry in list(self.data.items()):
+            self.data[name] = changed(entry, last_run_at=entry.default_now())
 
     # --- Being the sender -----------------------------------------------------------------------------
 
     def _take_over(self) -> bool:
         """Asks for the lock. Once it is granted, fences the other beats and reads where they stopped."""
         if self._asking is None:
-            logger.info("beat: waits for the lock %r", self._timetable.lock.name)
-            self._asking = self._timetable.client.submit(self._timetable.lock.acquire)
+            logger.info("beat: waits for the lock %r", self._stored.lock.name)
+            self._asking = self._stored.client.submit(self._stored.lock.acquire)
             self._asking.add_done_callback(lambda _: self._woken.set())
         if not self._asking.done():
             return False
         asked, self._asking = self._asking, None
         self._grant = asked.result()
         self._check_lock()
-        self._fence = self._runs.put(SENDER, self._grant.token, timeout=CALL_TIMEOUT_S)
-        self._runs.keep_history(HISTORY_S, timeout=CALL_TIMEOUT_S)
+        self._fence = self._stored.runs.put(SENDER, self._grant.token, timeout=CALL_TIMEOUT_S)
+        self._stored.runs.keep_history(HISTORY_S, timeout=CALL_TIMEOUT_S)
         self._last_runs = self._timetable.last_runs()
         for key, note in self._timetable.records(SENDING).items():
             self._miss(key, MissedRun(**note))
-        logger.info("beat: has the lock %r, and sends from now on", self._timetable.lock.name)
+        logger.info("beat: has the lock %r, and sends from now on", self._stored.lock.name)
         return True
 
     def _resign(self) -> None:
@@ -186,7 +201,8 @@ class Scheduler(beat.Scheduler):
         if self._asking is not None and not self._asking.cancel() and self._asking.exception() is None:
             self._grant = self._asking.result()
         if self._grant is not None and not self._grant.lost:
-            self._timetable.client.submit(self._grant.release)
+            with suppress(ClientClosed):  # The end of its session has released the lock.
+                self._stored.client.submit(self._grant.release)
         self._asking = self._grant = None
         self._mirror.close()
         self._plans.clear()
@@ -197,7 +213,8 @@ class Scheduler(beat.Scheduler):
 
     def _write(self, *steps: Put | Remove) -> None:
         """Changes the key space, unless another beat has taken over."""
-        if not self._runs.transact([Check(SENDER, revision=self._fence)], steps, timeout=CALL_TIMEOUT_S):
+        fence = Check(SENDER, revision=self._fence)
+        if not self._stored.runs.transact([fence], steps, timeout=CALL_TIMEOUT_S):
             raise _Fenced
 
     # --- Entries --------------------------------------------------------------------------------------
@@ -323,13 +340,13 @@ class Scheduler(beat.Scheduler):
         """Removes the note of the run that was sent. This needs no fence: a beat that took over meanwhile has
         listed the run as missed, and is corrected."""
         if (key := self._unconfirmed) is not None:
-            self._runs.transact([], [Remove(SENDING + key), Remove(MISSED + key)], timeout=timeout)
+            self._stored.runs.transact([], [Remove(SENDING + key), Remove(MISSED + key)], timeout=timeout)
             self._unconfirmed = None
 
     def _miss(self, key: str, run: MissedRun) -> None:
         """Lists a noted run as missed, unless its sender has confirmed it meanwhile."""
         steps: list[Put | Remove] = [Remove(SENDING + key), Put(MISSED + key, asdict(run))]
-        if self._runs.transact([Check(SENDING + key, exists=True)], steps, timeout=CALL_TIMEOUT_S):
+        if self._stored.runs.transact([Check(SENDING + key, exists=True)], steps, timeout=CALL_TIMEOUT_S):
             logger.warning(
                 "beat: missed run %d of %r at %s (%s): the task %s may not have been sent",
                 run.number, run.entry, run.at, run.reason, run.task_id,
@@ -337,9 +354,9 @@ class Scheduler(beat.Scheduler):
             self._trim_missed()
 
     def _trim_missed(self) -> None:
-        excess = self._runs.size(prefix=MISSED, timeout=CALL_TIMEOUT_S) - KEPT_MISSED
+        excess = self._stored.runs.size(prefix=MISSED, timeout=CALL_TIMEOUT_S) - KEPT_MISSED
         if excess > 0:
-            oldest = self._runs.prefix(MISSED, limit=min(excess, STEPS), timeout=CALL_TIMEOUT_S)
+            oldest = self._stored.runs.prefix(MISSED, limit=min(excess, STEPS), timeout=CALL_TIMEOUT_S)
             self._write(*(Remove(key) for key, _ in oldest))
 
 

@@ -11,6 +11,7 @@ from django.db import Error as DatabaseError
 from django_celery_beat import schedulers
 
 from quorate.ops.integrations.celery.timetable import Timetable
+from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import TRANSIENT
 from quorate.router.blocking.handles_generated import Grant
 
@@ -28,6 +29,7 @@ class DatabaseScheduler(schedulers.DatabaseScheduler):
 
     def __init__(self, app: Any, *args: Any, **kwargs: Any) -> None:
         self._timetable: Final = Timetable(app)
+        self._stored = self._timetable.stored
         self._asking: Future[Grant] | None = None
         self._grant: Grant | None = None
         self._sent: Final[dict[Any, Any]] = {}
@@ -35,21 +37,23 @@ class DatabaseScheduler(schedulers.DatabaseScheduler):
 
     def tick(self, *args: Any, **kwargs: Any) -> Any:
         """Sends what is due, or waits a moment for the lock."""
+        if is_replaced(self._stored.client):
+            self._stored, self._asking, self._grant = self._timetable.stored, None, None
         if self._grant is not None and not self._grant.lost:
             return super().tick(*args, **kwargs)
-        lock = self._timetable.lock
-        if self._asking is None:
-            logger.info("beat: waits for the lock %r", lock.name)
-            self._asking = self._timetable.client.submit(lock.acquire)
-        if wait([self._asking], TICK_S).done:
-            asked, self._asking = self._asking, None
-            try:
+        lock = self._stored.lock
+        try:
+            if self._asking is None:
+                logger.info("beat: waits for the lock %r", lock.name)
+                self._asking = self._stored.client.submit(lock.acquire)
+            if wait([self._asking], TICK_S).done:
+                asked, self._asking = self._asking, None
                 self._grant = asked.result()
-            except TRANSIENT as error:
-                logger.warning("beat: asks for the lock again: %r", error)
-                return TICK_S
-            self._read_anew()
-            logger.info("beat: has the lock %r, and sends from now on", lock.name)
+                self._read_anew()
+                logger.info("beat: has the lock %r, and sends from now on", lock.name)
+        except TRANSIENT as error:
+            logger.warning("beat: asks for the lock again: %r", error)
+            return TICK_S
         return 0
 
     def _read_anew(self) -> None:
@@ -63,7 +67,7 @@ class DatabaseScheduler(schedulers.DatabaseScheduler):
             return state
         unchanged = self.Model.objects.filter(pk=model.pk, total_run_count=model.total_run_count)
         try:
-            self._timetable.lock.holder(timeout=CALL_TIMEOUT_S)  # The cluster may be the broker, too.
+            self._stored.lock.holder(timeout=CALL_TIMEOUT_S)  # The cluster may be the broker, too.
             if unchanged.update(last_run_at=entry._default_now(), total_run_count=model.total_run_count + 1):
                 return state
             self._read_anew()

@@ -7,14 +7,15 @@ from datetime import datetime
 from typing import Any
 
 from quorate.ops.integrations.celery.broker.envelopes import headers_of, time_of
-from quorate.ops.integrations.celery.broker.options import read_options, read_url
+from quorate.ops.integrations.celery.broker.options import Options, read_options, read_url
 from quorate.ops.integrations.celery.broker.publishing import withheld
 from quorate.ops.integrations.celery.broker.topology import Topology
 from quorate.ops.integrations.celery.transport import Transport
-from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.clients import Shared
 from quorate.ops.integrations.outages import outage_of
 from quorate.primitives.handles import steps
 from quorate.primitives.wire.together import split_name
+from quorate.router.blocking.handles_generated import Client
 
 
 @dataclass(frozen=True)
@@ -28,18 +29,22 @@ class WaitingTask:
     eta: datetime
 
 
-def _broker(app: Any) -> tuple[Any, Any]:
+def _broker(app: Any) -> tuple[Shared[Client], Options]:
     """Returns the client and the options of an app's broker."""
     with app.connection_for_write() as connection:
         if not isinstance(connection.transport, Transport):
             raise ValueError(f"the broker is {connection.as_uri()}; set broker_url to a quorate:// URL")  # noqa: TRY004
         settings = connection.transport_options
-        return shared_client(read_url(connection), settings), read_options(settings)
+        return Shared(read_url(connection), settings, lambda client: client), read_options(settings)
 
 
 def waiting(app: Any, queue: str | None = None) -> list[WaitingTask]:
     """Returns the tasks that wait for their time in a queue, or in all. It reads all their messages."""
-    client, options = _broker(app)
+    shared, options = _broker(app)
+    return shared.call(_waiting, options, app, queue)
+
+
+def _waiting(client: Client, options: Options, app: Any, queue: str | None) -> list[WaitingTask]:
     topology = Topology(client, options)
     with outage_of(client, f"{options.prefix}topology").heeded(app.conf.broker_connection_timeout):
         found = []
@@ -58,7 +63,8 @@ def step(together: Any, signature: Any) -> steps.Step[int]:
     ``together`` is what ``client.together(key)`` returns. The broker's option ``together`` must put the
     task's queue under the same key. Raises ValueError otherwise, and TooLarge above 1 MiB."""
     app = signature.app
-    client, options = _broker(app)
+    shared, options = _broker(app)
+    client, _ = shared.current()
     if app.conf.task_always_eager:
         raise ValueError("task_always_eager would run the task outside the transaction; switch it off")
     if together.namespace != client.namespace:

@@ -20,9 +20,9 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from celery import schedules
 
-from quorate.ops.integrations.clients import is_cluster_url, shared_client
+from quorate.ops.integrations.clients import Shared, is_cluster_url
 from quorate.ops.integrations.settings import check_options, check_seconds
-from quorate.router.blocking.handles_generated import Client
+from quorate.router.blocking.handles_generated import Client, Kv, Lock, Map
 
 SENDER: Final = "sender"
 LAST: Final = "last/"
@@ -107,6 +107,16 @@ class MissedRun:
     """The error, for ``failed``."""
 
 
+class Stored:
+    """Beat's lock and data in one cluster."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self.client: Final = client
+        self.lock: Final = client.lock(name)
+        self.entries: Final = client.map(f"{name} entries", pinned=True)
+        self.runs: Final = client.kv(f"{name} runs")
+
+
 class Timetable:
     """The entries and runs of an app's beats, for any program with the app's settings.
 
@@ -124,10 +134,35 @@ class Timetable:
         name = app.conf.get("beat_quorate_name", "celery beat")
         if not isinstance(name, str) or not name:
             raise ValueError(f"beat_quorate_name is {name!r}; give a text such as 'shop beat'")
-        self.client: Final = _client(app.conf)
-        self.lock: Final = self.client.lock(name)
-        self.stored_entries: Final = self.client.map(f"{name} entries", pinned=True)
-        self.stored_runs: Final = self.client.kv(f"{name} runs")
+        self._shared: Final = Shared(*_connection(app.conf), partial(Stored, name=name))
+
+    @property
+    def stored(self) -> Stored:
+        """The handles in the cluster that has the URL's addresses now.
+
+        :meta private:
+        """
+        return self._shared.current()[1]
+
+    @property
+    def client(self) -> Client:
+        """The client, which the process shares."""
+        return self.stored.client
+
+    @property
+    def lock(self) -> Lock:
+        """The lock of the beat that sends."""
+        return self.stored.lock
+
+    @property
+    def stored_entries(self) -> Map:
+        """The map of the entries."""
+        return self.stored.entries
+
+    @property
+    def stored_runs(self) -> Kv:
+        """The key space of the runs."""
+        return self.stored.runs
 
     def put(
         self, name: str, task: str, *, every: float | timedelta | None = None, cron: str | None = None,
@@ -146,20 +181,20 @@ class Timetable:
         seconds = every.total_seconds() if isinstance(every, timedelta) else every
         entry = Periodic(task, seconds, cron, timezone, list(args), dict(kwargs or {}), dict(options or {}))
         entry.schedule(self._app)
-        self.stored_entries.put(name, asdict(entry), timeout=self._timeout)
+        self._shared.call(lambda stored: stored.entries.put(name, asdict(entry), timeout=self._timeout))
 
     def remove(self, name: str) -> bool:
         """Removes an entry that a program has put, and its last run. Returns whether there was one."""
-        if not self.stored_entries.remove(name, timeout=self._timeout):
+        if not self._shared.call(lambda stored: stored.entries.remove(name, timeout=self._timeout)):
             return False
         if name not in self._app.conf.beat_schedule:
-            self.stored_runs.remove(LAST + name, timeout=self._timeout)
+            self._shared.call(lambda stored: stored.runs.remove(LAST + name, timeout=self._timeout))
         return True
 
     def entries(self) -> dict[str, Periodic]:
         """Returns the entries that programs have put. Leaves out values that are no entries, which beat
         reports in its log."""
-        found = self.stored_entries.items(timeout=self._timeout)
+        found = self._shared.call(lambda stored: list(stored.entries.items(timeout=self._timeout)))
         return {str(name): periodic(value) for name, value in found if _is_entry(value)}
 
     def last_runs(self) -> dict[str, LastRun]:
@@ -172,11 +207,11 @@ class Timetable:
 
     def clear_missed(self) -> None:
         """Forgets all missed runs."""
-        self.stored_runs.remove_range(prefix=MISSED, timeout=self._timeout)
+        self._shared.call(lambda stored: stored.runs.remove_range(prefix=MISSED, timeout=self._timeout))
 
     def records(self, prefix: str) -> dict[str, dict[str, Any]]:
         """Returns the values of the key space below a prefix, by the rest of their keys."""
-        found = self.stored_runs.prefix(prefix, timeout=self._timeout)
+        found = self._shared.call(lambda stored: list(stored.runs.prefix(prefix, timeout=self._timeout)))
         return {str(key).removeprefix(prefix): cast("dict[str, Any]", value) for key, value in found}
 
 
@@ -197,23 +232,23 @@ def _is_entry(value: object) -> bool:
     return isinstance(value, dict) and {"task"} <= value.keys() <= Periodic.__dataclass_fields__.keys()
 
 
-def _client(conf: Any) -> Client:
-    """Returns the client for beat's own URL, or else that of the broker or of the result backend."""
+def _connection(conf: Any) -> tuple[str | None, Mapping[str, Any]]:
+    """Returns beat's own URL and options, or else those of the broker or of the result backend."""
     options = conf.get("beat_quorate_options") or {}
     check_options("beat_quorate_options", options)
     if (url := conf.get("beat_quorate_url")) is not None:
         if not is_cluster_url(url):
             raise ValueError(f"beat_quorate_url is {url!r}; give a URL like 'quorate://HOST:PORT/NAMESPACE'")
-        return shared_client(url, options)
+        return url, options
     for url, inherited in (
         (conf.broker_write_url, conf.broker_transport_options),
         (conf.result_backend, conf.result_backend_transport_options),
     ):
         if is_cluster_url(url):
-            return shared_client(url, {**(inherited or {}), **options})
+            return url, {**(inherited or {}), **options}
     if not os.environ.get("QUORATE_URL"):
         raise ValueError(
             "neither the broker nor the result backend is a Quorate cluster; "
             "set beat_quorate_url = 'quorate://HOST:PORT/NAMESPACE', or QUORATE_URL"
         )
-    return shared_client(None, options)
+    return None, options

@@ -34,8 +34,9 @@ from quorate.ops.integrations.celery.broker.channel import Channel
 from quorate.ops.integrations.celery.broker.connection import Connection
 from quorate.ops.integrations.celery.broker.options import read_options, read_url
 from quorate.ops.integrations.celery.broker.topology import EXCHANGE_TYPES
-from quorate.ops.integrations.clients import shared_client
+from quorate.ops.integrations.clients import Shared, is_replaced
 from quorate.ops.integrations.outages import TRANSIENT, is_in_task, outage_of
+from quorate.router.blocking.handles_generated import Client
 
 DRIVER: Final = "quorate"
 
@@ -74,8 +75,7 @@ class Transport(base.Transport):
         super().__init__(client, **options)
         self._url: Final = read_url(client)
         self._options: Final = read_options(client.transport_options)
-        self._cluster: Final = shared_client(self._url, client.transport_options)
-        self._outage: Final = outage_of(self._cluster, f"{self._options.prefix}topology")
+        self._cluster: Final = Shared(self._url, client.transport_options, lambda cluster: cluster)
         if _is_worker():  # A worker makes a transport before its pool and its steps.
             from quorate.ops.integrations.celery.broker import worker  # kombu works without Celery.
 
@@ -91,18 +91,23 @@ class Transport(base.Transport):
 
     def establish_connection(self) -> Connection:
         """Returns a connection once a node has answered. In a task it does not ask: the calls wait there."""
-        seconds = self.client.connect_timeout
         try:
-            if not is_in_task():
-                with self._outage.heeded(seconds):
-                    self._cluster.reach(timeout=seconds or self._options.call_timeout)
+            return self._cluster.call(self._connect)
         except TRANSIENT as error:
             raise BrokerUnavailable(str(error)) from error
-        return Connection(self.client, self._cluster, self._options, self._outage)
+
+    def _connect(self, cluster: Client) -> Connection:
+        seconds, outage = self.client.connect_timeout, outage_of(cluster, f"{self._options.prefix}topology")
+        if not is_in_task():
+            with outage.heeded(seconds):
+                cluster.reach(timeout=seconds or self._options.call_timeout)
+        return Connection(self.client, cluster, self._options, outage)
 
     def verify_connection(self, connection: Connection) -> bool:
-        """Returns False after a connection error and in a forked process: kombu then opens another."""
-        return not connection.is_closed and not connection.is_forked
+        """Returns False after a connection error, in a forked process and for a replaced client: kombu then
+        opens another. That would have no consumers, so a connection with consumers first raises its error."""
+        is_outdated = not connection.inbox.sources and is_replaced(connection.cluster)
+        return not (connection.is_closed or connection.is_forked or is_outdated)
 
     def close_connection(self, connection: Connection) -> None:
         """Requeues the unacknowledged messages. The process's client stays open."""

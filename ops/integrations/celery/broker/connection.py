@@ -26,6 +26,7 @@ from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.celery.broker.publishing import Publisher
 from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
 from quorate.ops.integrations.celery.broker.topology import Topology, keeper_of
+from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import Outage
 from quorate.ops.integrations.parts import parts_of
 from quorate.primitives.handles.handle import LeaseState
@@ -113,7 +114,9 @@ class Connection:
         if self._session_watch is None:
             self.parts.sweeper.start()
             keeper_of(self.cluster, self.options).sweeper.start()
-            self._session_watch = self.cluster.submit(self.cluster.session.states().each, self._on_state)
+            with connection_errors():
+                self._session_watch = self.cluster.submit(self.cluster.session.states().each, self._on_state)
+            self._session_watch.add_done_callback(lambda _: self._check_messages())
 
     def _on_state(self, state: str) -> None:
         self._session_state = state
@@ -124,6 +127,9 @@ class Connection:
     def _check_messages(self) -> None:
         """Fails the connection if it has lost messages. A session has a lease with each group, and reports
         only the first one that it loses. So the check repeats until the session is connected."""
+        if is_replaced(self.cluster):
+            self.inbox.fail(BrokerUnavailable("another cluster has taken the broker's addresses"))
+            return
         if self._session_watch is not None and self._session_watch.done():
             return
         if lost := sum(channel.deliveries.count_lost() for channel in list(self.channels)):

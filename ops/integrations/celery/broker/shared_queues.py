@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final
 
-from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger, persist
+from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.envelopes import headers_of, reference_in
 from quorate.ops.integrations.celery.broker.inbox import Inbox
-from quorate.ops.integrations.outages import TRANSIENT
+from quorate.ops.integrations.outages import TRANSIENT, persist
 from quorate.ops.integrations.parts import Parts
 from quorate.primitives.errors import ClientClosed, Deleted, QuorateError, SessionLost
 from quorate.router.blocking.handles_generated import Client, Task, WorkQueue

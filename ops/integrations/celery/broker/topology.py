@@ -26,9 +26,10 @@ from uuid import uuid4
 
 from amqp.exceptions import NotFound, PreconditionFailed
 
-from quorate.ops.integrations.celery.broker.calls import logger, persist
+from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.chores import Chore
+from quorate.ops.integrations.outages import persist
 from quorate.primitives.wire.together import full_name
 from quorate.router.blocking.handles_generated import Client, Log, WorkQueue
 
