@@ -3,6 +3,7 @@
 APScheduler submits a job first and stores its next run afterwards. If a scheduler dies or freezes in between,
 the job runs twice, whatever lock it held. So this store reverses the order. ``get_due_jobs`` stores the next
 run by compare-and-set, which *claims* the present one, and returns only the jobs that it has claimed.
+A scheduler that pauses or stops before it submits a claimed run *gives it back*: it undoes the claim.
 
 Each job is an entry of a map, with these fields:
 
@@ -28,13 +29,14 @@ from functools import partial, wraps
 from typing import Any, Final, TypeVar
 from uuid import uuid4
 
+from apscheduler.events import EVENT_JOBSTORE_REMOVED, EVENT_SCHEDULER_PAUSED
 from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
-from apscheduler.schedulers.base import STATE_STOPPED
+from apscheduler.schedulers.base import STATE_RUNNING
 
 from quorate.ops.integrations.clients import Shared, await_end
 from quorate.ops.integrations.mirror import Mirror
-from quorate.ops.integrations.outages import outage_of
+from quorate.ops.integrations.outages import outage_of, persist
 from quorate.ops.integrations.settings import check_options, check_seconds
 from quorate.primitives.errors import QuorateError, TooLarge
 from quorate.primitives.handles.watch import Event
@@ -60,13 +62,15 @@ class _ClaimedJob(Job):
     """A job that runs exactly the times that were claimed. The scheduler would work them out again, with a
     later clock and another jitter, and could include a run that another scheduler claims."""
 
-    __slots__ = ("is_submitted", "run_times")
+    __slots__ = ("is_submitted", "run_times", "taken")
     is_submitted: bool
     run_times: list[datetime]
+    taken: threading.Lock
+    """Locked for good by the thread that submits the runs or gives them back, so that only one does."""
 
     def _get_run_times(self, now: datetime) -> list[datetime]:
-        self.is_submitted = True
-        return self.run_times
+        self.is_submitted = self.is_submitted or self.taken.acquire(blocking=False)
+        return self.run_times if self.is_submitted else []
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A process pool gets a plain job. Importing Quorate there could use up the misfire grace time."""
@@ -146,6 +150,8 @@ class JobStore(BaseJobStore):
         self._heap: list[tuple[datetime, str]] = []
         """The items of ``_due_at``, and outdated ones."""
         self._claims: Final[dict[str, _Claim]] = {}
+        self._returns: Final[dict[Future[None], _Claim]] = {}
+        """The claims that are being given back."""
         self._slow_calls: Final[deque[tuple[float, float]]] = deque(maxlen=100)
         """When the last of them began and ended."""
         self._repeated: Final[dict[str, float]] = {}
@@ -265,8 +271,10 @@ class JobStore(BaseJobStore):
         return self._shared.call(lambda _: self._due_jobs(now))
 
     def _due_jobs(self, now: datetime) -> list[Any]:
-        for job_id in [job_id for job_id, claim in self._claims.items() if claim.job.is_submitted]:
-            self._drop(job_id)
+        for job in [claim.job for claim in self._claims.values() if claim.job.taken.locked()]:
+            self._drop(job.id)
+            if not job.is_submitted:  # It was given back. If its claim took no effect, no event will come.
+                self._schedule(job.id)
         self._read_changes()
         due_ids, calls = [], []
         while (first := self._first()) is not None and first[0] <= now:
@@ -280,8 +288,9 @@ class JobStore(BaseJobStore):
             late.add_done_callback(self._wake)
         for job_id, claim in list(self._claims.items()):
             self._settle(job_id, claim, now)
-        if self._scheduler is not None and self._scheduler.state == STATE_STOPPED:
-            return []  # Its shutdown waits for this call, and then gives the runs back.
+        if self._scheduler is not None and self._scheduler.state != STATE_RUNNING:
+            self._give_back()
+            return []
         won = [claim.job for claim in self._claims.values() if claim.is_won]
         due = [job for job in won if _utc(job.next_run_time) <= now]
         return sorted(due, key=lambda job: (_utc(job.next_run_time), job.id))
@@ -297,27 +306,75 @@ class JobStore(BaseJobStore):
             times.append(first[0])
         return min(times, default=None)
 
+    def start(self, scheduler: Any, alias: str) -> None:
+        """Has the scheduler say when it pauses, or removes the store without shutting it down."""
+        super().start(scheduler, alias)
+        if scheduler is not None:
+            scheduler.add_listener(self._on_event, EVENT_SCHEDULER_PAUSED | EVENT_JOBSTORE_REMOVED)
+
     def shutdown(self) -> None:
         """Ends the watch, and gives back the runs that were claimed and not submitted."""
+        if self._scheduler is not None:
+            self._scheduler.remove_listener(self._on_event)
         self._mirror.close()
-        unused = [claim for claim in self._claims.values() if not claim.job.is_submitted]
+        self._give_back()
         self._claims.clear()
         end = time.monotonic() + self._timeout
-        for claim in unused:
+        for returned, claim in list(self._returns.items()):
             try:
-                with outage_of(self._mirror.client, self._jobs.name).heeded(None):
-                    await_end(claim.call, max(0.0, end - time.monotonic()))
-                    left = max(0.0, end - time.monotonic())
-                    self._jobs.compare_and_set(claim.job.id, claim.after, claim.before.value, timeout=left)
-            except (QuorateError, TimeoutError) as error:
-                claim.call.cancel()
+                with outage_of(self._mirror.client, self._mirror.source.name).heeded(None):
+                    await_end(returned, max(0.0, end - time.monotonic()))
+            except TimeoutError as error:
                 self._report_lost(claim, repr(error))
+            else:
+                if not returned.done():
+                    self._report_lost(claim, f"the cluster did not take it back within {self._timeout:g} s")
+
+    def _on_event(self, event: Any) -> None:
+        if event.code == EVENT_SCHEDULER_PAUSED or event.alias == self._alias:
+            self._give_back()
 
     def _wake(self, *_: object) -> None:
         if self._scheduler is None:
             self._woken.set()
-        elif self._scheduler.state != STATE_STOPPED:
+        elif self._scheduler.state == STATE_RUNNING:
             self._scheduler.wakeup()
+        else:
+            self._give_back()  # A shutdown first waits for the jobs that run, which may take hours.
+
+    def _give_back(self) -> None:
+        """Begins to give back all runs that are claimed and not submitted. Any thread may call it, and it
+        does not wait. The scheduler's loop forgets these claims when it runs again."""
+        for claim in list(self._claims.values()):
+            if claim.job.taken.acquire(blocking=False):
+                self._undo(claim, self._mirror.client, self._mirror.source)
+
+    def _undo(self, claim: _Claim, client: Client, jobs: Map) -> None:
+        """Waits in the background for the answer to a claim. Restores the entry if it has that claim."""
+        job_id = claim.job.id
+        returned: Future[None] = Future()
+        self._returns[returned] = claim
+        returned.add_done_callback(self._returns.pop)
+
+        def read() -> None:
+            persist(client, restore, jobs.entry, job_id)
+
+        def restore(entry: Any) -> None:
+            stored = entry.value if entry is not None and isinstance(entry.value, dict) else {}
+            if stored == claim.after:
+                persist(client, finish, jobs.replace, job_id, claim.before.value, revision=entry.revision)
+                return
+            if stored.get("claim") == claim.after["claim"]:
+                self._report_lost(claim, "the job has changed since this scheduler claimed the run")
+            returned.set_result(None)
+
+        def finish(is_restored: bool | None) -> None:
+            if is_restored is False:
+                read()
+            else:
+                returned.set_result(None)
+
+        claim.call.add_done_callback(lambda _: read())
 
     def _read_changes(self) -> None:
         client, jobs = self._shared.current()
@@ -368,7 +425,7 @@ class JobStore(BaseJobStore):
             job = self._load(_ClaimedJob, stored.value)
             if self._scheduler is not None:
                 self._scheduler._lookup_executor(job.executor)
-            job.run_times, job.is_submitted = Job._get_run_times(job, now), False
+            job.run_times, job.is_submitted, job.taken = Job._get_run_times(job, now), False, threading.Lock()
             after = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
             after.update(last=_utc(job.run_times[-1]), claim=uuid4().hex)
         except Exception as error:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pickle
+import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -19,14 +20,14 @@ from apscheduler.events import EVENT_JOB_EXECUTED
 from apscheduler.executors.debug import DebugExecutor
 from apscheduler.jobstores.base import JobLookupError
 from apscheduler.schedulers.background import BackgroundScheduler
-from apscheduler.schedulers.base import BaseScheduler
+from apscheduler.schedulers.base import STATE_PAUSED, STATE_STOPPED, BaseScheduler
 
 import quorate
 from quorate import SessionLost
 from quorate.apscheduler import JobStore
 from quorate.ops.integrations.clients import shared_client
 from quorate.testing import Cluster
-from tests.helpers.waiting import wait_until
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -91,7 +92,8 @@ def stop(scheduler: Any) -> None:
         # APScheduler's loop raises if a shutdown begins while it removes a job that has finished.
         with scheduler._jobstores_lock:
             scheduler.pause()
-            scheduler.remove_jobstore("default")
+            if scheduler._jobstores:
+                scheduler.remove_jobstore("default")
         scheduler.shutdown()
 
 
@@ -231,11 +233,58 @@ def test_time_spent_waiting_for_the_cluster_is_no_misfire(
     assert shop.runs == [("on time", due)]
 
 
-def test_a_scheduler_that_shuts_down_gives_back_the_runs_that_it_has_not_submitted(shop: Shop) -> None:
+ENDINGS: Final[dict[str, Callable[[Any], object]]] = {
+    "pause": lambda scheduler: scheduler.pause(),
+    "shutdown": lambda scheduler: scheduler.shutdown(),
+    "remove the store": lambda scheduler: scheduler.remove_jobstore("default"),
+    "only detach the store": lambda scheduler: scheduler.remove_jobstore("default", shutdown=False),
+}
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_a_scheduler_that_ends_its_work_gives_back_the_runs_that_it_has_not_submitted(
+    shop: Shop, ending: str
+) -> None:
     first, second = shop.scheduler(Stepped), shop.scheduler(Stepped)
-    first.add_job("builtins:int", id="job", **ONE_OFF)
+    first.add_job("builtins:len", args=["x" * 600_000], id="job", **ONE_OFF)  # Two do not fit in one call.
     wait_until(lambda: store(first).get_due_jobs(datetime.now(UTC)))
-    first.shutdown()
+    (claimed,) = store(first).get_due_jobs(datetime.now(UTC))
+    ENDINGS[ending](first)
+    assert claimed._get_run_times(datetime.now(UTC)) == [], "a loop that has the job already submits nothing"
+    shop.step(second, lambda: shop.runs)
+    assert shop.runs == [("job", PAST)]
+
+
+@pytest.mark.parametrize("when", [CENTURY, ONE_OFF], ids=["recurring", "one-off"])
+def test_a_run_that_was_given_back_happens_once_after_a_resume(shop: Shop, when: Any) -> None:
+    scheduler = shop.scheduler(Stepped)
+    scheduler.add_job("builtins:int", id="job", **when)
+    wait_until(lambda: store(scheduler).get_due_jobs(datetime.now(UTC)))
+    scheduler.pause()
+    scheduler.resume()
+    shop.step(scheduler, lambda: shop.runs)
+    shop.catch_up(scheduler)
+    assert shop.runs == [("job", PAST)]
+
+
+@pytest.mark.parametrize("state", [STATE_PAUSED, STATE_STOPPED], ids=["paused", "waits for its jobs"])
+def test_a_claim_that_is_answered_late_is_given_back(
+    shop: Shop, monkeypatch: pytest.MonkeyPatch, state: int
+) -> None:
+    first, second = shop.scheduler(Stepped), shop.scheduler(Stepped)
+    replace, gate = quorate.Map.replace, threading.Event()
+
+    async def late(*arguments: Any, **options: Any) -> Any:
+        await trio.to_thread.run_sync(gate.wait, GUARD_S)
+        return await replace(*arguments, **options)
+
+    monkeypatch.setattr(quorate.Map, "replace", late)
+    first.add_job("builtins:int", id="job", **ONE_OFF)
+    shop.step(first, lambda: store(first)._claims)
+    claim = store(first)._claims["job"]
+    first.state = state
+    gate.set()
+    assert claim.call.result(GUARD_S)
     shop.step(second, lambda: shop.runs)
     assert shop.runs == [("job", PAST)]
 
