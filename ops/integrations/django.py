@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 import logging
 import pickle
-from collections.abc import Callable, Collection, Iterable, Mapping
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -28,6 +29,9 @@ LENIENT_S: Final = 1.0
 """With ``outage_is_miss``, this stands for the connection timeout; see ``outages``."""
 REMOVALS: Final = 1000
 """Those of ``delete_many`` that are under way at a time."""
+_BETWEEN_URLS: Final = re.compile(r"[;,]\s*(?=[\w+]+://|$)")
+_URL: Final = re.compile(r"([\w+]+://)?([^/?#]*)(.*)", re.DOTALL)
+"""The scheme, the addresses, and the rest."""
 
 logger: Final = logging.getLogger("quorate.django")
 
@@ -35,13 +39,14 @@ logger: Final = logging.getLogger("quorate.django")
 class Cache(BaseCache):
     """A cache in a map. ``add``, ``incr`` and ``touch`` are atomic, also through the loss of a node.
 
-    ``LOCATION`` is the URL, by default ``QUORATE_URL`` of the environment. ``OPTIONS`` are the arguments of
-    ``quorate.blocking.connect``, ``call_timeout`` (10 s, then TimeoutError), ``outage_is_miss`` and ``map``.
-    By default each ``KEY_PREFIX`` has its own map, and ``clear`` empties only that. Entries expire, but are
-    never evicted. A value above 64 MiB is not stored, and its key's entry is removed.
+    ``LOCATION`` is the URL, or a list with a URL for each node; by default ``QUORATE_URL`` of the
+    environment. ``OPTIONS`` are the arguments of ``quorate.blocking.connect``, ``call_timeout`` (10 s, then
+    TimeoutError), ``outage_is_miss`` and ``map``. By default each ``KEY_PREFIX`` has its own map, and
+    ``clear`` empties only that. Entries expire, but are never evicted. A value above 64 MiB is not stored,
+    and its key's entry is removed.
     """
 
-    def __init__(self, location: str, params: Mapping[str, Any]) -> None:
+    def __init__(self, location: str | Sequence[str], params: Mapping[str, Any]) -> None:
         super().__init__(params)
         options = params.get("OPTIONS", {})
         check_options("the cache's OPTIONS", options, ("map", "call_timeout", "outage_is_miss"))
@@ -50,7 +55,7 @@ class Cache(BaseCache):
         if type(self._is_lenient) is not bool:
             raise ValueError(f"the cache's outage_is_miss is {self._is_lenient!r}; give True or False")
         name = options.get("map", f"django cache {self.key_prefix}".strip())
-        self._large: Final = Shared(location or None, options, partial(LargeMap, name=name))
+        self._large: Final = Shared(_url_of(location), options, partial(LargeMap, name=name))
 
     def _key(self, key: Any, version: int | None) -> str | bytes:
         text: str = self.make_and_validate_key(key, version)
@@ -143,6 +148,29 @@ class Cache(BaseCache):
 
     async def adelete_many(self, *args: Any, **kwargs: Any) -> Any:
         return await sync_to_async(self.delete_many)(*args, **kwargs)
+
+
+def _url_of(location: object) -> str | None:
+    """Returns one URL with the addresses of all servers. As for Django's own caches, ``location`` is a list,
+    or a text with commas or semicolons. A server is a URL, or only an address."""
+    if not location:
+        return None
+    given = [location] if isinstance(location, str) else location
+    if not isinstance(given, list | tuple) or not all(isinstance(one, str) and one for one in given):
+        raise ValueError(f"the cache's LOCATION is {location!r}; give a quorate:// URL, or a list of them")
+    addresses, forms = [], set()
+    for server in (server.strip() for one in given for server in _BETWEEN_URLS.split(one) if server.strip()):
+        scheme, hosts, rest = _URL.findall(server)[0]
+        addresses += [host.strip() for host in re.split("[;,]", hosts)]
+        if scheme or rest:
+            forms.add((scheme or "quorate://", rest.removeprefix("/")))
+    if len(forms) > 1:
+        found = " and ".join(sorted(f"'{scheme}…/{rest}'" for scheme, rest in forms))
+        raise ValueError(
+            f"the cache's LOCATION has {found}; give all its URLs the same scheme, namespace and options"
+        )
+    scheme, rest = forms.pop() if forms else ("quorate://", "")
+    return f"{scheme}{','.join(addresses)}{'/' if rest else ''}{rest}"
 
 
 def _contains(large: LargeMap, key: Any, *, timeout: float) -> bool:

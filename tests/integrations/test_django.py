@@ -41,6 +41,33 @@ def test_values_come_back_as_they_were_set(cache: Cache) -> None:
     assert (cache.get("1"), cache.get("1", version=2)) == (None, True)
 
 
+@pytest.mark.parametrize(
+    "location",
+    [
+        ["quorate://a:1/shop", "quorate://b:2/shop"], ("quorate://a:1,b:2/shop",),
+        ["quorate://a:1/shop", "b:2"], "quorate://a:1/shop,quorate://b:2/shop",
+        "quorate://a:1/shop; quorate://b:2/shop;", "quorate://a:1;b:2/shop", "a:1, b:2/shop",
+    ],
+)
+def test_each_of_djangos_forms_of_a_location_names_one_cluster(location: Any) -> None:
+    assert Cache(location, {})._large.current()[0] is shared_client("quorate://a:1,b:2/shop", {})
+
+
+@pytest.mark.parametrize(
+    ("location", "text"),
+    [
+        (["quorate://a/shop", "quorate://b/blog"], "blog' and .*shop'; give all its URLs the same"),
+        ("quorate://a;quorates://b", "give all its URLs the same scheme"),
+        (["quorate://a", None], "None]; give a quorate:// URL, or a list"),
+        (7400, "is 7400; give a quorate:// URL"),
+        (["redis://a:6379"], "must begin with quorate://"),
+    ],
+)
+def test_an_invalid_location_is_refused_with_the_remedy(location: Any, text: str) -> None:
+    with pytest.raises(ValueError, match=text):
+        Cache(location, {})
+
+
 def test_keys_beyond_the_limit_of_a_map_stay_apart(cache: Cache) -> None:
     with pytest.warns(CacheKeyWarning):
         cache.set_many({"k" * 2000 + end: end for end in "ab"})
