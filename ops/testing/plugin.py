@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 _NAME_LENGTH: Final = 64
 _RUNS: Final = pytest.StashKey[dict[str, int]]()
 """How often each test has got a namespace."""
+_CLIENT: Final = pytest.StashKey[object]()
+"""The value of a test's ``quorate_client``."""
 
 
 @pytest.fixture(scope="session")
@@ -59,8 +61,26 @@ def quorate_url(quorate_cluster: Cluster, quorate_namespace: str) -> str:
 @pytest.fixture
 def quorate_client(quorate_cluster: Cluster, request: pytest.FixtureRequest) -> Any:
     """A client in the test's namespace: a quorate.Client in async tests, a quorate.blocking.Client in
-    others."""
-    return request.getfixturevalue(_client_fixture(request.node))
+    others. A fixture that is not async always gets a quorate.blocking.Client."""
+    client = request.node.stash[_CLIENT] = request.getfixturevalue(_client_fixture(request.node))
+    return client
+
+
+@pytest.hookimpl(hookwrapper=True, tryfirst=True)  # Before other plugins wrap the async fixtures.
+def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, None]:
+    """Gives a plain fixture the blocking client, also in an async test. It cannot await the calls of the
+    async one, so they would do nothing. pytest has only one value of ``quorate_client`` for each test."""
+    functions = fixturedef.func, inspect.unwrap(fixturedef.func)
+    if not any(inspect.iscoroutinefunction(one) or inspect.isasyncgenfunction(one) for one in functions):
+        find = request.getfixturevalue
+
+        def find_for_plain(argname: str) -> Any:
+            value = find(argname)
+            is_ours = argname == "quorate_client" and value is request.node.stash.get(_CLIENT, _CLIENT)
+            return find("_quorate_blocking_client") if is_ours else value
+
+        request.getfixturevalue = find_for_plain  # This request belongs to the one fixture.
+    yield
 
 
 def _client_fixture(item: pytest.Item) -> str:

@@ -36,8 +36,24 @@ ASYNCHRONOUS = """
 
     import pytest
     import quorate
+    import quorate.blocking
     from quorate.testing import Cluster
     {more}
+
+    @pytest.fixture
+    def stocked(quorate_client):
+        quorate_client.map("stock").put("apples", 3)
+        yield
+        assert quorate_client.map("stock").get("apples") == 2
+
+    @pytest.fixture
+    def asked(request):
+        return request.getfixturevalue("quorate_client")
+
+    {mark}
+    async def test_plain_fixtures_get_the_blocking_client(stocked, asked, quorate_client) -> None:
+        assert isinstance(asked, quorate.blocking.Client)
+        assert await quorate_client.map("stock").increment("apples", -1) == 2
 
     @{fixture}
     async def service(quorate_client: quorate.Client) -> AsyncIterator[quorate.Counter]:
@@ -80,14 +96,14 @@ def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
         (tmp_path / f"test_{name}_loop.py").write_text(asynchronous(
             f"@pytest.mark.asyncio{arguments}", f"pytest_asyncio.fixture{arguments}", "import pytest_asyncio"
         ))
-    assert "7 passed" in run(tmp_path)
+    assert "12 passed" in run(tmp_path)
 
 
 @pytest.mark.long("scenarios")
 def test_workers_have_clusters_of_their_own_and_auto_mode_needs_no_marks(tmp_path: Path) -> None:
     for number in range(2):
         (tmp_path / f"test_{number}.py").write_text(asynchronous(""))
-    assert "2 passed" in run(tmp_path, "-p", "no:trio", "--asyncio-mode=auto", "-n", "2")
+    assert "4 passed" in run(tmp_path, "-p", "no:trio", "--asyncio-mode=auto", "-n", "2")
 
 
 def test_without_its_fixtures_pytest_loads_neither_client_nor_node(tmp_path: Path) -> None:
