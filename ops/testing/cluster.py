@@ -197,7 +197,10 @@ class Node:
 class Cluster:
     """A cluster for tests, see :func:`cluster`."""
 
-    def __init__(self, nodes: int, options: Flags, directory: Path | None, grpc: bool = False) -> None:
+    def __init__(
+        self, nodes: int, options: Flags, directory: Path | None, grpc: bool = False, port: int | None = None
+    ) -> None:
+        self._port: Final = port
         self._grpc: Final = grpc
         self._count: Final = nodes
         self._options: Final = options
@@ -308,7 +311,8 @@ class Cluster:
                 directory = self._given.absolute()
                 directory.mkdir(parents=True, exist_ok=True)
             names = [f"n{number}" for number in range(1, self._count + 1)]
-            clients, peers = ([_reserve(resources) for _ in names] for _ in range(2))
+            clients = [_reserve(resources, self._port + at if self._port else 0) for at in range(self._count)]
+            peers = [_reserve(resources) for _ in names]
             members = ",".join(f"{name}={peer}" for name, peer in zip(names, peers, strict=True))
             self.nodes = tuple(
                 Node(name, {**self._options, "name": name, "data": str(directory / name), "listen": client,
@@ -341,12 +345,16 @@ def kill(*nodes: Node) -> None:
         process.wait_ended(STOP_S)
 
 
-def _reserve(resources: ExitStack) -> str:
-    """The address of a free port, which no other program gets until ``resources`` are closed. A node can
-    listen there, also after a restart, since both it and this socket allow the address to be shared."""
+def _reserve(resources: ExitStack, port: int = 0) -> str:
+    """The address of ``port``, or of any free one, which no other program gets until ``resources`` are
+    closed. A node can listen there, also after a restart, since both it and this socket allow the address to
+    be shared."""
     reserved = resources.enter_context(socket.socket())
     reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reserved.bind((HOST, 0))
+    try:
+        reserved.bind((HOST, port))
+    except OSError as error:
+        raise StartError(f"cannot use port {port} ({error.strerror}); choose another with port=") from error
     port = reserved.getsockname()[1]
     if sys.platform != "linux":
         reserved.close()  # Other systems would not let the node listen.
@@ -357,7 +365,7 @@ def cluster(
     nodes: int = 3, *, groups: int = 4, replicas: int | None = None,
     leaders: Literal["spread", "together"] = "spread", directory: str | os.PathLike[str] | None = None,
     log_level: Literal["debug", "info", "warning", "error"] = "info", machines: Sequence[str] = (),
-    grpc: bool = False,
+    grpc: bool = False, port: int | None = None,
 ) -> Cluster:
     """A real cluster for the length of a ``with`` or ``async with`` block, each node in its own process::
 
@@ -372,6 +380,8 @@ def cluster(
     - ``groups``, ``replicas``, ``leaders``, ``log_level``: as for ``quorate serve``.
     - ``machines``: modules with your own state machines. The nodes find them where the test finds them.
     - ``grpc``: whether the nodes serve the gRPC API, too, at ``grpc_url``.
+    - ``port``: where the first node serves clients. The others take the ports after it, as with ``quorate
+      dev``. By default, or with 0, all take free ports.
     - ``directory``: where data and logs are kept. By default a temporary directory that is deleted at the
       end.
 
@@ -380,12 +390,15 @@ def cluster(
     """
     if not 1 <= nodes <= NODES_MAX:
         raise ValueError(f"a test cluster has 1 to {NODES_MAX} nodes, not {nodes}")
+    last = 65_536 - nodes
+    if port is not None and (isinstance(port, bool) or not isinstance(port, int) or not 0 <= port <= last):
+        raise ValueError(f"port is {port!r}; give an int from 1 to {last}, or None for free ports")
     options: dict[str, str | int | list[str]] = {
         "groups": groups, "leaders": leaders, "log-level": log_level, "machine": list(machines),
     }
     if replicas is not None:
         options["replicas"] = replicas
-    return Cluster(nodes, options, None if directory is None else Path(directory), grpc)
+    return Cluster(nodes, options, None if directory is None else Path(directory), grpc, port)
 
 
 publish(Cluster, Completion, Node, module="quorate.testing")

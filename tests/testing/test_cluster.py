@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import subprocess
 import sys
 import textwrap
@@ -16,7 +17,7 @@ import trio
 
 import quorate
 from quorate.testing import Cluster, Node, cluster
-from tests.helpers.devprocess import environment
+from tests.helpers.devprocess import environment, free_port
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -180,3 +181,23 @@ def test_nothing_is_left_of_a_program_that_is_ended(number: signal.Signals) -> N
                 time.sleep(0.01)
         finally:
             os.killpg(program.pid, signal.SIGKILL)
+
+
+def test_nodes_serve_at_the_chosen_port_and_those_after_it() -> None:
+    port = free_port(2)
+    with cluster(2, groups=1, port=port) as started, started.blocking_client() as client:
+        assert started.url == f"quorate://127.0.0.1:{port},127.0.0.1:{port + 1}"
+        assert client.counter("calls").increment(timeout=GUARD_S) == 1
+
+
+def test_a_port_that_is_in_use_is_named_with_the_remedy() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        port = other.getsockname()[1]
+        with pytest.raises(quorate.StartError, match=f"port {port} .*choose another"), cluster(1, port=port):
+            pass
+
+
+@pytest.mark.parametrize("port", [-1, 65_534, "7400", 7400.0, True])
+def test_an_invalid_port_is_refused_with_the_remedy(port: int) -> None:
+    with pytest.raises(ValueError, match=f"port is {port!r}; give an int from 1 to 65533"):
+        cluster(3, port=port)
