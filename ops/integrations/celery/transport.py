@@ -80,6 +80,10 @@ class Transport(base.Transport):
             from quorate.ops.integrations.celery.broker import worker  # kombu works without Celery.
 
             worker.prepare(DRIVER)
+        if "flower.utils.broker" in sys.modules:  # Flower makes a transport before it asks for queues.
+            from quorate.ops.integrations.celery import flower
+
+            flower.prepare()
 
     def driver_version(self) -> str:
         """Returns Quorate's version."""
