@@ -132,7 +132,9 @@ def persist(
         error = call.exception()
         if error is None:
             then(call.result())
-        elif isinstance(error, TRANSIENT) and not is_replaced(client):
+        elif is_replaced(client):  # What the call was to change has gone with its cluster.
+            then(None)
+        elif isinstance(error, TRANSIENT):
             logger.warning("%s() failed and is repeated: %s", method.__name__, error)
             pause = threading.Timer(RETRY_SECONDS, start)
             pause.daemon = True

@@ -13,6 +13,7 @@ from typing import Any, Final
 from quorate.ops.integrations.celery.broker.calls import BrokerUnavailable, logger
 from quorate.ops.integrations.celery.broker.envelopes import headers_of, reference_in
 from quorate.ops.integrations.celery.broker.inbox import Inbox
+from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import TRANSIENT, persist
 from quorate.ops.integrations.parts import Parts
 from quorate.primitives.errors import ClientClosed, Deleted, QuorateError, SessionLost
@@ -92,7 +93,8 @@ class Outcomes:
                     queue.remove(task.id)
                 self._parts.discard(reference_in(task.value), timeout=None)
         except QuorateError as error:
-            logger.warning("acknowledged messages of %r may come again: %s", queue.name, error)
+            if not is_replaced(self._client):  # Otherwise they have gone with their cluster.
+                logger.warning("acknowledged messages of %r may come again: %s", queue.name, error)
         finally:
             self._confirmed(len(tasks))
 
