@@ -3,6 +3,7 @@
 APScheduler submits a job first and stores its next run afterwards. If a scheduler dies or freezes in between,
 the job runs twice, whatever lock it held. So this store reverses the order. ``get_due_jobs`` stores the next
 run by compare-and-set, which *claims* the present one, and returns only the jobs that it has claimed.
+A scheduler that pauses or stops before it submits a claimed run *gives it back*: it undoes the claim.
 
 Each job is an entry of a map, with these fields:
 
@@ -24,22 +25,24 @@ from collections.abc import Callable
 from concurrent.futures import Future, wait
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from functools import wraps
+from functools import partial, wraps
 from typing import Any, Final, TypeVar
 from uuid import uuid4
 
+from apscheduler.events import EVENT_JOBSTORE_REMOVED, EVENT_SCHEDULER_PAUSED
 from apscheduler.job import Job
 from apscheduler.jobstores.base import BaseJobStore, ConflictingIdError, JobLookupError
-from apscheduler.schedulers.base import STATE_STOPPED
+from apscheduler.schedulers.base import STATE_RUNNING
 
-from quorate.ops.integrations.clients import await_end, shared_client
+from quorate.ops.integrations.clients import Shared, await_end
 from quorate.ops.integrations.mirror import Mirror
-from quorate.ops.integrations.outages import outage_of
+from quorate.ops.integrations.outages import outage_of, persist
 from quorate.ops.integrations.settings import check_options, check_seconds
 from quorate.primitives.errors import QuorateError, TooLarge
 from quorate.primitives.handles.watch import Event
 from quorate.primitives.types.map.handle import Entry
 from quorate.primitives.wire.limits import VALUE_BYTES_MAX
+from quorate.router.blocking.handles_generated import Client, Map
 
 T = TypeVar("T")
 
@@ -59,13 +62,15 @@ class _ClaimedJob(Job):
     """A job that runs exactly the times that were claimed. The scheduler would work them out again, with a
     later clock and another jitter, and could include a run that another scheduler claims."""
 
-    __slots__ = ("is_submitted", "run_times")
+    __slots__ = ("is_submitted", "run_times", "taken")
     is_submitted: bool
     run_times: list[datetime]
+    taken: threading.Lock
+    """Locked for good by the thread that submits the runs or gives them back, so that only one does."""
 
     def _get_run_times(self, now: datetime) -> list[datetime]:
-        self.is_submitted = True
-        return self.run_times
+        self.is_submitted = self.is_submitted or self.taken.acquire(blocking=False)
+        return self.run_times if self.is_submitted else []
 
     def __reduce__(self) -> tuple[Any, ...]:
         """A process pool gets a plain job. Importing Quorate there could use up the misfire grace time."""
@@ -98,13 +103,14 @@ class _Unloadable:
 
 
 def _timed(method: Callable[..., T]) -> Callable[..., T]:
-    """Notes how long a program's call waits. It holds a lock meanwhile that the scheduler's loop needs."""
+    """Notes how long a program's call waits. It holds a lock meanwhile that the scheduler's loop needs.
+    Repeats the call if the client is replaced."""
 
     @wraps(method)
     def call(store: JobStore, /, *arguments: Any, **options: Any) -> T:
         began = time.time()
         try:
-            return method(store, *arguments, **options)
+            return store._shared.call(lambda _: method(store, *arguments, **options))
         finally:
             if (ended := time.time()) - began > CLAIM_WAIT_S:
                 store._slow_calls.append((began, ended))
@@ -137,19 +143,25 @@ class JobStore(BaseJobStore):
             raise ValueError(f"pickle_protocol is {pickle_protocol!r}; give 0 to {pickle.HIGHEST_PROTOCOL}")
         self.pickle_protocol = pickle_protocol
         self._timeout: Final = check_seconds("the job store's timeout", timeout)
-        self._client: Final = shared_client(url, options)
-        self._jobs: Final = self._client.map(map, pinned=True)
+        self._shared: Final = Shared(url, options, partial(Client.map, name=map, pinned=True))
         self._woken: Final = threading.Event()
-        self._mirror: Final = Mirror(self._client, self._jobs, self._wake)
+        self._mirror = Mirror(*self._shared.current(), self._wake)
         self._due_at: Final[dict[str, datetime]] = {}
         self._heap: list[tuple[datetime, str]] = []
         """The items of ``_due_at``, and outdated ones."""
         self._claims: Final[dict[str, _Claim]] = {}
+        self._returns: Final[dict[Future[None], _Claim]] = {}
+        """The claims that are being given back."""
         self._slow_calls: Final[deque[tuple[float, float]]] = deque(maxlen=100)
         """When the last of them began and ended."""
         self._repeated: Final[dict[str, float]] = {}
         """The ``waits_since`` of claims that took no effect, and are made again."""
         self._unloadable: Final[dict[str, _Unloadable]] = {}
+
+    @property
+    def _jobs(self) -> Map:
+        """The map for the calls of programs. Claims use that of the mirror, whose revisions they have."""
+        return self._shared.current()[1]
 
     # --- Calls of programs ----------------------------------------------------------------------------
 
@@ -256,8 +268,13 @@ class JobStore(BaseJobStore):
 
     def get_due_jobs(self, now: datetime) -> list[Any]:
         """Claims the runs that are due, and returns the jobs of those that this scheduler has got."""
-        for job_id in [job_id for job_id, claim in self._claims.items() if claim.job.is_submitted]:
-            self._drop(job_id)
+        return self._shared.call(lambda _: self._due_jobs(now))
+
+    def _due_jobs(self, now: datetime) -> list[Any]:
+        for job in [claim.job for claim in self._claims.values() if claim.job.taken.locked()]:
+            self._drop(job.id)
+            if not job.is_submitted:  # It was given back. If its claim took no effect, no event will come.
+                self._schedule(job.id)
         self._read_changes()
         due_ids, calls = [], []
         while (first := self._first()) is not None and first[0] <= now:
@@ -271,8 +288,9 @@ class JobStore(BaseJobStore):
             late.add_done_callback(self._wake)
         for job_id, claim in list(self._claims.items()):
             self._settle(job_id, claim, now)
-        if self._scheduler is not None and self._scheduler.state == STATE_STOPPED:
-            return []  # Its shutdown waits for this call, and then gives the runs back.
+        if self._scheduler is not None and self._scheduler.state != STATE_RUNNING:
+            self._give_back()
+            return []
         won = [claim.job for claim in self._claims.values() if claim.is_won]
         due = [job for job in won if _utc(job.next_run_time) <= now]
         return sorted(due, key=lambda job: (_utc(job.next_run_time), job.id))
@@ -281,36 +299,90 @@ class JobStore(BaseJobStore):
         """Returns when the scheduler has to look again. An error here would end the scheduler's thread, so it
         does not call the cluster."""
         if self._scheduler is None:
-            self._read_changes()
+            self._shared.call(lambda _: self._read_changes())
         times = [claim.ask_at for claim in self._claims.values() if claim.ask_at is not None]
         times += [claim.job.next_run_time for claim in self._claims.values() if claim.is_won]
         if (first := self._first()) is not None:
             times.append(first[0])
         return min(times, default=None)
 
+    def start(self, scheduler: Any, alias: str) -> None:
+        """Has the scheduler say when it pauses, or removes the store without shutting it down."""
+        super().start(scheduler, alias)
+        if scheduler is not None:
+            scheduler.add_listener(self._on_event, EVENT_SCHEDULER_PAUSED | EVENT_JOBSTORE_REMOVED)
+
     def shutdown(self) -> None:
         """Ends the watch, and gives back the runs that were claimed and not submitted."""
+        if self._scheduler is not None:
+            self._scheduler.remove_listener(self._on_event)
         self._mirror.close()
-        unused = [claim for claim in self._claims.values() if not claim.job.is_submitted]
+        self._give_back()
         self._claims.clear()
         end = time.monotonic() + self._timeout
-        for claim in unused:
+        for returned, claim in list(self._returns.items()):
             try:
-                with outage_of(self._client, self._jobs.name).heeded(None):
-                    await_end(claim.call, max(0.0, end - time.monotonic()))
-                    left = max(0.0, end - time.monotonic())
-                    self._jobs.compare_and_set(claim.job.id, claim.after, claim.before.value, timeout=left)
-            except (QuorateError, TimeoutError) as error:
-                claim.call.cancel()
+                with outage_of(self._mirror.client, self._mirror.source.name).heeded(None):
+                    await_end(returned, max(0.0, end - time.monotonic()))
+            except TimeoutError as error:
                 self._report_lost(claim, repr(error))
+            else:
+                if not returned.done():
+                    self._report_lost(claim, f"the cluster did not take it back within {self._timeout:g} s")
+
+    def _on_event(self, event: Any) -> None:
+        if event.code == EVENT_SCHEDULER_PAUSED or event.alias == self._alias:
+            self._give_back()
 
     def _wake(self, *_: object) -> None:
         if self._scheduler is None:
             self._woken.set()
-        elif self._scheduler.state != STATE_STOPPED:
+        elif self._scheduler.state == STATE_RUNNING:
             self._scheduler.wakeup()
+        else:
+            self._give_back()  # A shutdown first waits for the jobs that run, which may take hours.
+
+    def _give_back(self) -> None:
+        """Begins to give back all runs that are claimed and not submitted. Any thread may call it, and it
+        does not wait. The scheduler's loop forgets these claims when it runs again."""
+        for claim in list(self._claims.values()):
+            if claim.job.taken.acquire(blocking=False):
+                self._undo(claim, self._mirror.client, self._mirror.source)
+
+    def _undo(self, claim: _Claim, client: Client, jobs: Map) -> None:
+        """Waits in the background for the answer to a claim. Restores the entry if it has that claim."""
+        job_id = claim.job.id
+        returned: Future[None] = Future()
+        self._returns[returned] = claim
+        returned.add_done_callback(self._returns.pop)
+
+        def read() -> None:
+            persist(client, restore, jobs.entry, job_id)
+
+        def restore(entry: Any) -> None:
+            stored = entry.value if entry is not None and isinstance(entry.value, dict) else {}
+            if stored == claim.after:
+                persist(client, finish, jobs.replace, job_id, claim.before.value, revision=entry.revision)
+                return
+            if stored.get("claim") == claim.after["claim"]:
+                self._report_lost(claim, "the job has changed since this scheduler claimed the run")
+            returned.set_result(None)
+
+        def finish(is_restored: bool | None) -> None:
+            if is_restored is False:
+                read()
+            else:
+                returned.set_result(None)
+
+        claim.call.add_done_callback(lambda _: read())
 
     def _read_changes(self) -> None:
+        client, jobs = self._shared.current()
+        if client is not self._mirror.client:  # The jobs have gone with their cluster.
+            self._mirror.close()
+            self._mirror = Mirror(client, jobs, self._wake)
+            for known in (self._due_at, self._claims, self._repeated, self._unloadable):
+                known.clear()
         for job_id in self._mirror.update() if self._scheduler is not None else self._list():
             self._repeated.pop(job_id, None)
             self._schedule(job_id)
@@ -353,15 +425,15 @@ class JobStore(BaseJobStore):
             job = self._load(_ClaimedJob, stored.value)
             if self._scheduler is not None:
                 self._scheduler._lookup_executor(job.executor)
-            job.run_times, job.is_submitted = Job._get_run_times(job, now), False
+            job.run_times, job.is_submitted, job.taken = Job._get_run_times(job, now), False, threading.Lock()
             after = self._advanced(job, job.trigger.get_next_fire_time(job.run_times[-1], now))
             after.update(last=_utc(job.run_times[-1]), claim=uuid4().hex)
         except Exception as error:
             self._leave(job_id, stored.value, error)
             self._schedule(job_id)
             return None
-        ttl = _ttl(after)
-        call = self._client.submit(self._jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
+        client, jobs, ttl = self._mirror.client, self._mirror.source, _ttl(after)
+        call = client.submit(jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
         return _Claim(job, stored, after, call, waits_since or time.time() - self._delay_of(job))
 
     def _delay_of(self, job: _ClaimedJob) -> float:
@@ -375,7 +447,7 @@ class JobStore(BaseJobStore):
     def _settle(self, job_id: str, claim: _Claim, now: datetime) -> None:
         """Takes the answer to a claim, if there is one. Drops the claim if it is lost."""
         if claim.ask_at is not None and claim.ask_at <= now:
-            claim.call, claim.ask_at = self._client.submit(self._jobs.entry, job_id), None
+            claim.call, claim.ask_at = self._mirror.client.submit(self._mirror.source.entry, job_id), None
             claim.call.add_done_callback(self._wake)
         if claim.is_won or claim.ask_at is not None or not claim.call.done():
             return

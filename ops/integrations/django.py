@@ -5,8 +5,10 @@ from __future__ import annotations
 import hashlib
 import logging
 import pickle
-from collections.abc import Callable, Collection, Iterable, Mapping
+import re
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from asgiref.sync import sync_to_async
@@ -14,12 +16,12 @@ from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.management.base import BaseCommand, CommandError
 
-from quorate.ops.integrations.clients import call_each, shared_client
+from quorate.ops.integrations.clients import Shared, call_each
 from quorate.ops.integrations.outages import TRANSIENT, outage_of
 from quorate.ops.integrations.parts import LargeMap, is_large
 from quorate.ops.integrations.settings import check_options, check_seconds, time_to_live
 from quorate.primitives.errors import SessionLost, TooLarge
-from quorate.router.blocking.handles_generated import Grant
+from quorate.router.blocking.handles_generated import Client, Grant, Lock
 
 BUSY: Final = 75
 """The exit code of a command whose lock is taken: EX_TEMPFAIL."""
@@ -27,6 +29,9 @@ LENIENT_S: Final = 1.0
 """With ``outage_is_miss``, this stands for the connection timeout; see ``outages``."""
 REMOVALS: Final = 1000
 """Those of ``delete_many`` that are under way at a time."""
+_BETWEEN_URLS: Final = re.compile(r"[;,]\s*(?=[\w+]+://|$)")
+_URL: Final = re.compile(r"([\w+]+://)?([^/?#]*)(.*)", re.DOTALL)
+"""The scheme, the addresses, and the rest."""
 
 logger: Final = logging.getLogger("quorate.django")
 
@@ -34,13 +39,14 @@ logger: Final = logging.getLogger("quorate.django")
 class Cache(BaseCache):
     """A cache in a map. ``add``, ``incr`` and ``touch`` are atomic, also through the loss of a node.
 
-    ``LOCATION`` is the URL, by default ``QUORATE_URL`` of the environment. ``OPTIONS`` are the arguments of
-    ``quorate.blocking.connect``, ``call_timeout`` (10 s, then TimeoutError), ``outage_is_miss`` and ``map``.
-    By default each ``KEY_PREFIX`` has its own map, and ``clear`` empties only that. Entries expire, but are
-    never evicted. A value above 64 MiB is not stored, and its key's entry is removed.
+    ``LOCATION`` is the URL, or a list with a URL for each node; by default ``QUORATE_URL`` of the
+    environment. ``OPTIONS`` are the arguments of ``quorate.blocking.connect``, ``call_timeout`` (10 s, then
+    TimeoutError), ``outage_is_miss`` and ``map``. By default each ``KEY_PREFIX`` has its own map, and
+    ``clear`` empties only that. Entries expire, but are never evicted. A value above 64 MiB is not stored,
+    and its key's entry is removed.
     """
 
-    def __init__(self, location: str, params: Mapping[str, Any]) -> None:
+    def __init__(self, location: str | Sequence[str], params: Mapping[str, Any]) -> None:
         super().__init__(params)
         options = params.get("OPTIONS", {})
         check_options("the cache's OPTIONS", options, ("map", "call_timeout", "outage_is_miss"))
@@ -49,22 +55,24 @@ class Cache(BaseCache):
         if type(self._is_lenient) is not bool:
             raise ValueError(f"the cache's outage_is_miss is {self._is_lenient!r}; give True or False")
         name = options.get("map", f"django cache {self.key_prefix}".strip())
-        self._client: Final = shared_client(location or None, options)
-        self._large: Final = LargeMap(self._client, name)
-        self._map: Final = self._large.map
-        self._outage: Final = outage_of(self._client, name)
+        self._large: Final = Shared(_url_of(location), options, partial(LargeMap, name=name))
 
     def _key(self, key: Any, version: int | None) -> str | bytes:
         text: str = self.make_and_validate_key(key, version)
         return text if len(text.encode()) <= 1024 else hashlib.sha256(text.encode()).digest()
 
-    def _ask(self, miss: Any, method: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
-        """Makes a call. With ``outage_is_miss``, returns ``miss`` if the cluster does not serve it."""
+    def _ask(self, miss: Any, work: Callable[..., Any], /, *arguments: Any, **options: Any) -> Any:
+        """Calls ``work`` with the ``LargeMap``, the arguments and a timeout. With ``outage_is_miss``, returns
+        ``miss`` if the cluster does not serve it."""
         if not self._is_lenient:
-            return method(*arguments, **options, timeout=self._wait)
+            return self._large.call(work, *arguments, **options, timeout=self._wait)
+
+        def leniently(large: LargeMap) -> Any:
+            with outage_of(large.client, large.map.name).heeded(LENIENT_S):
+                return work(large, *arguments, **options, timeout=self._wait)
+
         try:
-            with self._outage.heeded(LENIENT_S):
-                return method(*arguments, **options, timeout=self._wait)
+            return self._large.call(leniently)
         except TRANSIENT as error:
             logger.warning("the cache takes an outage for a miss: %s", error)
             return miss
@@ -75,43 +83,26 @@ class Cache(BaseCache):
         return None if seconds is None else time_to_live(max(0.0, float(seconds)))
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
-        stored = self._ask(None, self._large.get, self._key(key, version))
+        stored = self._ask(None, LargeMap.get, self._key(key, version))
         return default if stored is None else _decode(stored)
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         wanted: dict[Any, Any] = {self._key(key, version): key for key in keys}
-        return {wanted[key]: _decode(v) for key, v in self._ask({}, self._large.get_many, wanted).items()}
+        return {wanted[key]: _decode(v) for key, v in self._ask({}, LargeMap.get_many, wanted).items()}
 
     def has_key(self, key: Any, version: int | None = None) -> bool:
-        return bool(self._ask(False, self._map.contains, self._key(key, version)))
+        return bool(self._ask(False, _contains, self._key(key, version)))
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             return not self.has_key(key, version)
-        return bool(self._ask(False, self._add, self._key(key, version), _encode(value), ttl))
-
-    def _add(self, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
-        try:
-            with self._large.stored(key, value, ttl, timeout=timeout) as stored:
-                return self._map.put_if_absent(key, stored, ttl=ttl, timeout=timeout)
-        except TooLarge as error:
-            _report_dropped(key, error)
-            return False
+        return bool(self._ask(False, _add, self._key(key, version), _encode(value), ttl))
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             self.delete(key, version)
         else:
-            self._ask(False, self._set, self._key(key, version), _encode(value), ttl)
-
-    def _set(self, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
-        try:
-            self._large.put(key, value, ttl=ttl, timeout=timeout)
-        except TooLarge as error:
-            _report_dropped(key, error)
-            self._large.remove(key, timeout=timeout)  # Its former value is out of date.
-            return False
-        return True
+            self._ask(False, _set, self._key(key, version), _encode(value), ttl)
 
     def set_many(
         self, data: Mapping[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
@@ -121,41 +112,29 @@ class Cache(BaseCache):
             return []
         given = {self._key(key, version): key for key in data}
         items = {key: _encode(data[own]) for key, own in given.items()}
-        return [given[key] for key in self._ask(given, self._set_many, items, ttl)]
-
-    def _set_many(self, items: dict[Any, int | bytes], ttl: float | None, *, timeout: float) -> list[Any]:
-        small: dict[Any, Any] = {key: value for key, value in items.items() if not is_large(value)}
-        self._map.put_many(small, ttl=ttl, timeout=timeout)
-        self._large.discard_former(small, timeout=timeout)
-        large = (key for key in items if key not in small)
-        return [key for key in large if not self._set(key, items[key], ttl, timeout=timeout)]
+        return [given[key] for key in self._ask(given, _set_many, items, ttl)]
 
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         if (ttl := self.get_backend_timeout(timeout)) == 0:
             return self.delete(key, version)
-        return bool(self._ask(False, self._large.set_ttl, self._key(key, version), ttl))
+        return bool(self._ask(False, LargeMap.set_ttl, self._key(key, version), ttl))
 
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         total: int | None = None
         with suppress(KeyError):
-            total = self._ask(None, self._map.increment, self._key(key, version), delta, create=False)
+            total = self._ask(None, _increment, self._key(key, version), delta)
         if total is None:
             raise ValueError(f"Key '{key}' not found; add it before you increment it")
         return total
 
     def delete(self, key: Any, version: int | None = None) -> bool:
-        return bool(self._ask(False, self._large.remove, self._key(key, version)))
+        return bool(self._ask(False, LargeMap.remove, self._key(key, version)))
 
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        self._ask(None, self._delete_many, {self._key(key, version) for key in keys})
-
-    def _delete_many(self, keys: Collection[Any], *, timeout: float) -> None:
-        call_each(self._client, REMOVALS, self._map.remove, zip(keys), timeout=timeout)
-        self._large.discard_former(keys, timeout=timeout)
+        self._ask(None, _delete_many, {self._key(key, version) for key in keys})
 
     def clear(self) -> None:
-        self._ask(None, self._map.clear)
-        self._ask(None, self._large.discard_former, None)
+        self._ask(None, _clear)
 
     # Django's own async versions work key by key, and its aincr reads and then writes.
     async def aincr(self, *args: Any, **kwargs: Any) -> Any:
@@ -169,6 +148,74 @@ class Cache(BaseCache):
 
     async def adelete_many(self, *args: Any, **kwargs: Any) -> Any:
         return await sync_to_async(self.delete_many)(*args, **kwargs)
+
+
+def _url_of(location: object) -> str | None:
+    """Returns one URL with the addresses of all servers. As for Django's own caches, ``location`` is a list,
+    or a text with commas or semicolons. A server is a URL, or only an address."""
+    if not location:
+        return None
+    given = [location] if isinstance(location, str) else location
+    if not isinstance(given, list | tuple) or not all(isinstance(one, str) and one for one in given):
+        raise ValueError(f"the cache's LOCATION is {location!r}; give a quorate:// URL, or a list of them")
+    addresses, forms = [], set()
+    for server in (server.strip() for one in given for server in _BETWEEN_URLS.split(one) if server.strip()):
+        scheme, hosts, rest = _URL.findall(server)[0]
+        addresses += [host.strip() for host in re.split("[;,]", hosts)]
+        if scheme or rest:
+            forms.add((scheme or "quorate://", rest.removeprefix("/")))
+    if len(forms) > 1:
+        found = " and ".join(sorted(f"'{scheme}…/{rest}'" for scheme, rest in forms))
+        raise ValueError(
+            f"the cache's LOCATION has {found}; give all its URLs the same scheme, namespace and options"
+        )
+    scheme, rest = forms.pop() if forms else ("quorate://", "")
+    return f"{scheme}{','.join(addresses)}{'/' if rest else ''}{rest}"
+
+
+def _contains(large: LargeMap, key: Any, *, timeout: float) -> bool:
+    return large.map.contains(key, timeout=timeout)
+
+
+def _add(large: LargeMap, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+    try:
+        with large.stored(key, value, ttl, timeout=timeout) as stored:
+            return large.map.put_if_absent(key, stored, ttl=ttl, timeout=timeout)
+    except TooLarge as error:
+        _report_dropped(key, error)
+        return False
+
+
+def _set(large: LargeMap, key: Any, value: int | bytes, ttl: float | None, *, timeout: float) -> bool:
+    try:
+        large.put(key, value, ttl=ttl, timeout=timeout)
+    except TooLarge as error:
+        _report_dropped(key, error)
+        large.remove(key, timeout=timeout)  # Its previous value is out of date.
+        return False
+    return True
+
+
+def _set_many(large: LargeMap, items: dict[Any, Any], ttl: float | None, *, timeout: float) -> list[Any]:
+    small = {key: value for key, value in items.items() if not is_large(value)}
+    large.map.put_many(small, ttl=ttl, timeout=timeout)
+    large.discard_former(small, timeout=timeout)
+    others = (key for key in items if key not in small)
+    return [key for key in others if not _set(large, key, items[key], ttl, timeout=timeout)]
+
+
+def _increment(large: LargeMap, key: Any, delta: int, *, timeout: float) -> int:
+    return large.map.increment(key, delta, create=False, timeout=timeout)
+
+
+def _delete_many(large: LargeMap, keys: Collection[Any], *, timeout: float) -> None:
+    call_each(large.client, REMOVALS, large.map.remove, zip(keys), timeout=timeout)
+    large.discard_former(keys, timeout=timeout)
+
+
+def _clear(large: LargeMap, *, timeout: float) -> None:
+    large.map.clear(timeout=timeout)
+    large.discard_former(None, timeout=timeout)
 
 
 def _report_dropped(key: Any, error: TooLarge) -> None:
@@ -206,19 +253,23 @@ class LockedCommand(BaseCommand):
         if not (seconds := options.get("lock_wait", 0)) >= 0:
             raise CommandError(f"--lock-wait is {seconds}; give a number of seconds from 0")
         check_options("QUORATE_OPTIONS", client_options := getattr(settings, "QUORATE_OPTIONS", {}))
-        client = shared_client(getattr(settings, "QUORATE_URL", None), client_options)
-        lock = client.lock(self.lock_name or f"django command {type(self).__module__.rpartition('.')[2]}")
-        try:
-            grant = lock.try_acquire(timeout=max(seconds, 30))
-        except TimeoutError:
-            raise CommandError(f"no answer for the lock {lock.name!r}; check QUORATE_URL") from None
-        try:
-            self.grant = grant or lock.acquire(timeout=seconds)
-        except TimeoutError:
-            text = f"another process has the lock {lock.name!r}; try later, or wait with --lock-wait"
-            raise CommandError(text, returncode=BUSY) from None
+        name = self.lock_name or f"django command {type(self).__module__.rpartition('.')[2]}"
+        lock = Shared(getattr(settings, "QUORATE_URL", None), client_options, partial(Client.lock, name=name))
+        self.grant = lock.call(_acquire, seconds)
         try:
             with self.grant:
                 return super().execute(*args, **options)
         except SessionLost as error:
-            raise CommandError(f"lost the lock {lock.name!r}; check what the command has done") from error
+            raise CommandError(f"lost the lock {name!r}; check what the command has done") from error
+
+
+def _acquire(lock: Lock, seconds: float) -> Grant:
+    try:
+        grant = lock.try_acquire(timeout=max(seconds, 30))
+    except TimeoutError:
+        raise CommandError(f"no answer for the lock {lock.name!r}; check QUORATE_URL") from None
+    try:
+        return grant or lock.acquire(timeout=seconds)
+    except TimeoutError:
+        text = f"another process has the lock {lock.name!r}; try later, or wait with --lock-wait"
+        raise CommandError(text, returncode=BUSY) from None
