@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 import xxhash
 
 from quorate.ops.backups.archive import BackupDamaged, BackupReader, Kind, Record, count_entries
-from quorate.ops.backups.retention import backups_in
+from quorate.ops.backups.retention import backups_in, last_saved
 from quorate.ops.cli.exits import Failure
 from quorate.primitives.errors import ProtocolError
 from quorate.primitives.levels import LEVEL
@@ -145,7 +145,7 @@ def newest(path: Path) -> Path:
         raise Failure(f"cannot read {path}: {reason}; run this as the user who saved the backups") from None
     if not found:
         raise Failure(f"there is no backup in {path}")
-    return found[-1]
+    return last_saved(found)
 
 
 def verify(path: Path) -> Summary:

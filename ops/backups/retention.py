@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from quorate.ops.backups.archive import CHUNKS, BackupDamaged, BackupReader
+from quorate.ops.backups.archive import CHUNKS, MAGIC, BackupDamaged, BackupReader
 from quorate.ops.cli.exits import notice
 from quorate.shards.store.small_file import sync_directory
 
@@ -29,10 +29,57 @@ class _Found(NamedTuple):
 
 
 def backups_in(directory: Path) -> list[Path]:
-    """The finished backups in a directory, the oldest first. Raises ``OSError`` if it cannot be read, which
-    ``glob`` would not."""
-    names = os.listdir(directory)
-    return sorted(directory / name for name in names if name.endswith(SUFFIX) and not name.startswith("."))
+    """The finished backups in a directory, by name. Raises ``OSError`` if it cannot be read, which ``glob``
+    would not."""
+    paths = (directory / name for name in os.listdir(directory) if not name.endswith(PART_SUFFIX))
+    return sorted(filter(_is_backup, paths))
+
+
+def _is_backup(path: Path) -> bool:
+    """An operator may have given a backup any name. It still needs its chunks."""
+    if path.name.endswith(SUFFIX) and not path.name.startswith("."):
+        return True
+    if not path.is_file():
+        return False
+    try:
+        with path.open("rb") as file:
+            return file.read(len(MAGIC)) == MAGIC
+    except (FileNotFoundError, PermissionError):  # Another user's file is no backup of this one.
+        return False
+
+
+def _time_in_name(path: Path) -> datetime | None:
+    """None if an operator has named the file."""
+    try:
+        return datetime.strptime(path.name, f"{_SECOND}.%f%z{SUFFIX}")
+    except ValueError:
+        return None
+
+
+def last_saved(paths: list[Path]) -> Path:
+    """The newest of some backups. Says so if others are of another cluster.
+
+    Names that are times give the order even if a clock was wrong. Other files count by the time in them."""
+    abouts = {path: _about(path) for path in paths}
+    timed = [path for path in paths if _time_in_name(path) is not None]
+    candidates = [*(path for path in paths if path not in timed), *timed[-1:]]
+    if timed and not abouts[timed[-1]][0]:
+        return timed[-1]  # It is damaged, which the caller must learn.
+    last = max(reversed(candidates), key=lambda path: abouts[path][1])
+    others = {abouts[path][0]: path for path in sorted(paths, key=lambda path: abouts[path][1])}
+    for cluster, path in others.items():
+        if cluster not in ("", abouts[last][0]):
+            notice(f"taking {last.name}; the newest backup of another cluster, {cluster}, is {path}")
+    return last
+
+
+def _about(path: Path) -> tuple[str, float]:
+    """A backup's cluster, and when it was begun. The cluster is empty if the file cannot be read."""
+    try:
+        about = json.loads(next(BackupReader(path).records()).content)
+        return str(about["cluster"]), float(about["time"])
+    except (BackupDamaged, OSError, ValueError, KeyError, TypeError, StopIteration):
+        return "", 0.0
 
 
 def next_backup(directory: Path, now_s: float) -> Path:
@@ -40,9 +87,9 @@ def next_backup(directory: Path, now_s: float) -> Path:
     which backups were saved, so a new one must never look like the oldest. Raises ``OSError``."""
     when = datetime.fromtimestamp(now_s, UTC)
     for path in backups_in(directory):
-        with suppress(ValueError, OverflowError):  # An operator has named it.
-            earlier = datetime.strptime(path.name, f"{_SECOND}.%f%z{SUFFIX}")
-            when = max(when, earlier + timedelta(milliseconds=1))
+        if (earlier := _time_in_name(path)) is not None:
+            with suppress(OverflowError):
+                when = max(when, earlier + timedelta(milliseconds=1))
     return directory / f"{when.strftime(_SECOND)}.{when.microsecond // 1000:03}Z{SUFFIX}"
 
 
@@ -52,11 +99,11 @@ def remove_old(directory: Path, keep: int, saved: Path | None = None) -> None:
     The caller has locked the directory.
 
     Backups of other clusters stay, also those from before a restore or a recovery: the new cluster may lack
-    their data. So do self-contained files, which an operator has put there."""
+    their data. So do self-contained files and renamed ones, which an operator wants to keep."""
     found = {path: _read(path) for path in backups_in(directory)}
     saved = saved or max(found)
     kept = 0
-    for path in sorted((path for path in found if path <= saved), reverse=True):
+    for path in sorted((path for path in found if path <= saved and _time_in_name(path)), reverse=True):
         one = found[path]
         if one.cluster == found[saved].cluster and one.chunks:
             if kept >= keep:

@@ -192,12 +192,12 @@ async def test_what_root_saves_belongs_to_the_owner_of_the_directory(tmp_path: P
 
 def write_backup(
     path: Path, chunks: Path | None = None, groups: tuple[int, ...] = (0, 1), value: bytes = b"value",
-    cluster: bytes = b"63",
+    cluster: bytes = b"63", time: float = 1.5,
 ) -> None:
     """A small backup whose group 1 has all slots."""
     with path.open("wb") as file:
         writer = BackupWriter(file, chunks)
-        writer.add(Kind.ABOUT, b'{"cluster": "%s", "time": 1.5}' % (16 * cluster))
+        writer.add(Kind.ABOUT, b'{"cluster": "%s", "time": %r}' % (16 * cluster, time))
         for group in groups:
             slots = dict.fromkeys(range(SLOTS if group else 0), 1)
             head = encode_state_head(StateHead(SNAPSHOT_VERSION, 1, 1, 1, slots))
@@ -304,7 +304,7 @@ def test_what_a_killed_restore_has_left_serves_no_node_and_is_replaced(backup: P
 
 
 def test_backups_share_what_has_not_changed_and_outlive_older_ones(tmp_path: Path) -> None:
-    paths = [tmp_path / f"{number}.backup" for number in range(3)]
+    paths = [next_backup(tmp_path, number) for number in range(3)]
     for number, path in enumerate(paths):
         write_backup(path, tmp_path / CHUNKS, value=b"old" if number < 2 else b"new")
     chunks = set(tmp_path.glob(f"{CHUNKS}/*/*"))
@@ -392,6 +392,22 @@ def test_backups_of_other_clusters_and_files_of_operators_stay(tmp_path: Path) -
     last = save_at(tmp_path, 3.0, keep=1)
     assert backups_in(tmp_path) == sorted([*others, last])
     assert all(restoring.verify(path) for path in backups_in(tmp_path))
+
+
+@pytest.mark.parametrize("name", ["0.backup", "before-upgrade.backup", "monthly", ".kept"])
+def test_a_renamed_backup_stays_whole_and_counts_by_its_own_time(tmp_path: Path, name: str) -> None:
+    kept = save_at(tmp_path, 1.0, keep=1).rename(tmp_path / name)
+    last = [save_at(tmp_path, now_s, keep=1) for now_s in (2.0, 3.0)][-1]
+    assert restoring.verify(kept).entries == 4
+    assert restoring.newest(tmp_path) == last
+    write_backup(kept, time=2.5)
+    assert restoring.newest(tmp_path) == kept
+
+
+def test_backups_of_another_cluster_are_named(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    former, last = save_at(tmp_path, 1.0, keep=1, cluster=b"64"), save_at(tmp_path, 2.0, keep=1)
+    assert restoring.newest(tmp_path) == last
+    assert f"another cluster, {'64' * 16}, is {former}" in capsys.readouterr().err
 
 
 def test_a_damaged_backup_does_not_take_the_place_of_a_whole_one(tmp_path: Path) -> None:
