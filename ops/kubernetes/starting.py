@@ -17,13 +17,14 @@ from quorate.ops.cli.exits import Failure, notice
 from quorate.ops.kubernetes.api import Api, ApiError, Unreachable, path_of
 from quorate.ops.kubernetes.cluster_client import insist
 from quorate.ops.kubernetes.pods import Place
-from quorate.ops.kubernetes.volume import IF_NOT_NEEDED, Volume, empty_volume, read_volume
+from quorate.ops.kubernetes.volume import IF_NOT_NEEDED, Volume, read_volume
 from quorate.ops.nodes.computer import Plan
 from quorate.ops.nodes.config import Options, merge, parse_address
 from quorate.ops.nodes.health_port import answering
 from quorate.router.client.client import Client
 from quorate.router.tls.certificates import Tls
 from quorate.shards.process.logs import log
+from quorate.shards.store.aside import delete_store
 from quorate.shards.store.directory import further_with_data, may_be_last_copy
 
 PAUSE_S: Final = 2.0
@@ -77,7 +78,9 @@ class Start:
         if volume.is_removed and not further:
             # The pod has left the cluster and was wanted again later: its previous data is of no use.
             notice(f"{place.name} was removed from the cluster and is wanted again: it joins as a new node")
-            await trio.to_thread.run_sync(empty_volume, self._data)
+            kept = await trio.to_thread.run_sync(lambda: delete_store(self._data, for_new_node=True))
+            if kept is not None:
+                notice(f"files that were not the node's are now in {kept}")
             volume = Volume()
         if volume.founders:
             return {**given, "cluster": self._cluster(volume.founders)}

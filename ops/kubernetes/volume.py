@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from quorate.ops.cli.exits import Failure
-from quorate.shards.store.aside import stores_set_aside
 from quorate.shards.store.small_file import SmallFileDamaged, read_small_file
 
 IF_NOT_NEEDED: Final = (
@@ -49,16 +47,3 @@ def read_volume(data: Path) -> Volume:
         admission is not None,
         removed is not None,
     )
-
-
-def empty_volume(data: Path) -> None:
-    """Empties the directory of a node that the cluster has removed. Stores that were set aside stay."""
-    aside = stores_set_aside(data)
-    # The mark goes last, so that the next start finishes an interrupted deletion.
-    for path in sorted(data.iterdir(), key=lambda path: path.name == "removed"):
-        if path in aside or path.name == "lost+found":
-            continue
-        if path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path)
-        else:
-            path.unlink()

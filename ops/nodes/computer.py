@@ -2,7 +2,7 @@
 
 The first node is the one that ``serve`` runs without that flag. The others join its cluster. Node *k* listens
 *k* - 1 ports higher, and keeps its data in ``DIR/+k``. A node whose number is above ``--processes`` still
-runs, until it has handed its replicas over; then its directory is deleted. A directory that may have the last
+runs, until it has handed its replicas over; then its store is deleted. A directory that may have the last
 copy of a group always stays. The port of ``--health`` exists once, and answers for all nodes.
 """
 
@@ -11,7 +11,6 @@ from __future__ import annotations
 import faulthandler
 import math
 import os
-import shutil
 import signal
 import sys
 from collections.abc import Awaitable, Callable, Iterator
@@ -50,7 +49,6 @@ NODE_MIB: Final = 512
 STOP_S: Final = 25.0
 """For a node to hand its leaderships over, and to close its store. The systemd unit allows 30 s."""
 _LOOK_S: Final = 0.2
-_OF_ANY: Final = ("lock", "lost+found")
 _STARTING: Final = "its process to start"
 Served = Callable[[], Awaitable[None]]
 
@@ -86,14 +84,16 @@ def is_kept(directory: Path) -> bool:
 
 
 def _is_unused(directory: Path) -> bool:
-    """Whether a directory without the cluster's admission has neither a replica nor other files. One that has
-    only lost its admission has replicas."""
+    """Whether a directory without the cluster's admission has no replica. One that has only lost its
+    admission has replicas."""
     from quorate.shards.ports.store import StoreDamaged, StoreFailed
+    from quorate.shards.store.aside import is_own_file
     from quorate.shards.store.directory import DirectoryRefused, StoreDirectory, node_of
     from quorate.shards.store.rocks import RocksStore
 
     if not (directory / "store").exists():
-        return not directory.is_dir() or all(one.name in _OF_ANY for one in directory.iterdir())
+        own = filter(is_own_file, directory.iterdir() if directory.is_dir() else ())
+        return all(one.name == "lock" for one in own)
     try:
         with (
             closing(StoreDirectory.open(directory, node_of(directory))) as opened,
@@ -104,19 +104,16 @@ def _is_unused(directory: Path) -> bool:
         return False
 
 
-def _delete(directory: Path) -> None:
-    """Deletes a further node's data. A link or a mount point stays, for the next node with that number.
-    Raises OSError."""
+def _delete(directory: Path, is_needed: bool) -> None:
+    """Deletes a further node's store. ``is_needed``: a new node gets the directory. Raises OSError."""
+    from quorate.shards.store.aside import delete_store, remove_if_empty
+
     if not directory.is_dir():
         return
-    # Until the end, the mark keeps the rest from being used.
-    for path in sorted(directory.iterdir(), key=lambda path: path.name == "removed"):
-        if path.is_symlink() or not path.is_dir():
-            path.unlink()
-        elif path.name != "lost+found":
-            shutil.rmtree(path)
-    if not directory.is_symlink() and not directory.is_mount() and not any(directory.iterdir()):
-        directory.rmdir()
+    kept = delete_store(directory, for_new_node=is_needed)
+    if kept is not None:
+        log.warning(f"{directory} has no store any more; files that were not the node's stay in {kept}")
+    remove_if_empty(directory)
 
 
 def settings_of(first: Settings, number: int, count: int) -> Settings:
@@ -290,7 +287,7 @@ class _Computer:
                                 f"once with --processes {number}, so that its node can hand its replicas over"
                             )
                             return
-                        await trio.to_thread.run_sync(_delete, directory)
+                        await trio.to_thread.run_sync(_delete, directory, number <= self._count)
                     except OSError as error:
                         log.error(f"cannot empty {directory}: {plain_reason(error)}; empty it, and restart")
                         return
