@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 from quorate.primitives.errors import ClientClosed, QuorateError
-from quorate.router.blocking.client import connect, end_with
+from quorate.router.blocking.client import connect, end_with, mismatch_of
 from quorate.router.blocking.handles_generated import Client
 from quorate.router.blocking.waits import reached
 
@@ -53,8 +53,7 @@ def shared_client(url: str | None, settings: Mapping[str, Any]) -> Client:
 def is_replaced(client: Client) -> bool:
     """Whether another cluster has taken the addresses of a shared client. If so, closes the client. Any
     thread may call it. It neither waits nor connects."""
-    running = client._sessions.connection._client
-    mismatch = None if running is None or client in _replaced else running.driver.core._routes.mismatch
+    mismatch = None if client in _replaced else mismatch_of(client)
     if mismatch is not None:
         _replaced.add(client)
         logger.warning("another cluster has taken the addresses of a client, so a new one is opened")

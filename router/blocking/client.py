@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from functools import partial
 
+from quorate.primitives.errors import ClusterMismatch
 from quorate.router.addresses import VARIABLE, parse_url
 from quorate.router.blocking.connection import Attach, Sessions
 from quorate.router.blocking.handles_generated import Client
@@ -56,3 +57,9 @@ def end_with(client: Client, error: Exception) -> None:
 def is_refused(client: Client) -> bool:
     """Whether no node is connected, and every address has refused when it was last tried."""
     return bool(client.failures) and client._sessions.connection.client.driver.core.node_requests.is_refused
+
+
+def mismatch_of(client: Client) -> ClusterMismatch | None:
+    """The error of a client whose addresses another cluster has taken, or None. It does not connect."""
+    running = client._sessions.connection._client
+    return None if running is None else running.driver.core.node_requests.mismatch

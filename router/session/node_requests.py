@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from quorate.primitives.errors import Code, OutcomeUnknown, Unavailable
+from quorate.primitives.errors import ClusterMismatch, Code, OutcomeUnknown, Unavailable
 from quorate.primitives.wire.codec import pack, unpack
 from quorate.primitives.wire.ids import Revision
 from quorate.primitives.wire.records import Answer
@@ -115,6 +115,11 @@ class NodeRequests:
     def is_refused(self) -> bool:
         """Whether no node is connected and every address has refused."""
         return self._connections.routes.is_refused
+
+    @property
+    def mismatch(self) -> ClusterMismatch | None:
+        """The error for all calls if another cluster has taken the client's addresses."""
+        return self._connections.routes.mismatch
 
     @property
     def awaits_standby(self) -> bool:

@@ -73,6 +73,10 @@ except ImportError:
         yield
         time.monotonic, time.perf_counter = real
 
+import quorate
+with freeze_time("2024-02-29"):
+    pass  # The first time takes seconds: it imports every name of the package.
+
 def now():
     return time.clock_gettime(time.CLOCK_MONOTONIC)
 

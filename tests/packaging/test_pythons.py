@@ -41,6 +41,7 @@ def test_the_client_works_with_the_newest_packages(version, tmp_path):
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "QUORATE"))}
     done = subprocess.run(
         [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick,scenarios", *FILES],
-        cwd=ROOT, env=inherited, capture_output=True, text=True, check=False,
+        cwd=ROOT, env={**inherited, "PYTHONPATH": str(ROOT)},
+        capture_output=True, text=True, check=False,
     )
     assert done.returncode == 0, done.stdout[-8000:] + done.stderr[-2000:]
