@@ -310,6 +310,25 @@ def test_a_holder_is_told_while_as_many_of_its_calls_wait_as_may() -> None:
     tell(story)
 
 
+def test_writes_that_follow_each_other_keep_their_order_past_a_deletion() -> None:
+    async def story(world: Story) -> None:
+        client, other = await world.clients(2)
+        counter, sums = client.counter("it"), dict[int, int]()
+
+        async def add(number: int) -> None:
+            sums[number] = await counter.add(1)
+
+        await counter.add(1)
+        await other.counter("it").delete()
+        async with trio.open_nursery() as nursery:
+            for number in range(1, 100):
+                nursery.start_soon(add, number)
+                await trio.sleep(0.0005)
+        assert sums == {number: number for number in range(1, 100)}
+
+    tell(story)
+
+
 @pytest.mark.parametrize("settings", [{"partitions": 2}, {"partitions": 40}, {"pinned": True}], ids=str)
 def test_key_locks_go_on_in_a_map_that_was_created_again_with_other_partitions(settings: Any) -> None:
     async def story(world: Story) -> None:

@@ -36,7 +36,7 @@ def test_the_parts_of_a_wait_are_as_long_as_its_limit(limit: float, monkeypatch:
         now += seconds
         return False
 
-    monkeypatch.setattr("time.monotonic", lambda: now)
+    monkeypatch.setattr("quorate.router.blocking.waits.steady_seconds", lambda: now)
     assert not reached(wait, limit)
     assert sum(parts) == pytest.approx(limit)
     assert max(parts) <= 1.0

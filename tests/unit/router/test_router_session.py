@@ -27,6 +27,8 @@ from quorate.primitives.types.queue.machine import Op as QueueOp
 from quorate.primitives.types.queue.machine import QueryOp as QueueQuery
 from quorate.primitives.wire.codec import encode_key, encode_value
 from quorate.primitives.wire.ids import SLOTS, GroupId, NodeId
+from quorate.primitives.wire.limits import ANSWERS_STORED_MAX
+from quorate.router.client.holds import ATTENDED_A_SLOT_MAX
 from quorate.router.session.registrations import RegistrationState
 from quorate.router.session.settings import SessionSettings
 from quorate.router.shardmap import ShardMap
@@ -392,14 +394,23 @@ def test_deferred_calls_delay_no_others_and_are_all_granted() -> None:
     assert all(dedup.held <= 2 for dedup in session.dedups.values())
 
 
+def of_level_11() -> ModelCluster:
+    """One group, which stores few answers."""
+    cluster = ModelCluster(groups=1)
+    cluster.level = 11
+    for group in cluster.groups.values():
+        group.applier._levels.former = 11
+    return cluster
+
+
 @pytest.mark.parametrize("seen", [0, 500])
 def test_as_many_cancelled_calls_as_may_wait_leave_room_for_others(seen: int) -> None:
     """The group keeps the answers of granted calls until they are withdrawn, and takes no other command while
     it keeps too many."""
-    cluster = ModelCluster(groups=1)
+    cluster = of_level_11()
     taker, other = Driver(cluster), Driver(cluster, seed=1)
     ref = Reference("", "q", Queue.TYPE, 0, None)
-    most = SessionSettings().deferred_max
+    most = SessionSettings().former_deferred_max
     takes = [taker.command(ref, QueueOp.TAKE, [], deferred=True) for _ in range(most)]
     taker.pass_ms(100)
     if seen:
@@ -415,15 +426,41 @@ def test_as_many_cancelled_calls_as_may_wait_leave_room_for_others(seen: int) ->
 
 def test_calls_that_do_not_wait_take_no_room_of_those_that_do() -> None:
     """A queue's offers may stand between its takes."""
-    driver = Driver(ModelCluster(groups=1))
+    driver = Driver(of_level_11())
     ref = Reference("", "q", Queue.TYPE, 0, None)
     driver.wait(driver.command(ref, QueueOp.OFFER, [], encode_value("first")))
-    most = SessionSettings().deferred_max
+    most = SessionSettings().former_deferred_max
     takes = [driver.command(ref, QueueOp.TAKE, [], deferred=True) for _ in range(most - 1)]
     offers = [driver.command(ref, QueueOp.OFFER, [], encode_value("x")) for _ in range(most)]
     takes.append(driver.command(ref, QueueOp.TAKE, [], deferred=True))
     driver.wait(*offers, *takes)
     assert all(call.error is None for call in takes)
+
+
+def test_the_limits_leave_room_for_the_withdrawal_of_all_calls_that_may_wait() -> None:
+    settings = SessionSettings()
+    assert settings.deferred_max + ATTENDED_A_SLOT_MAX + 2 * settings.window < ANSWERS_STORED_MAX
+
+
+def test_below_level_12_too_many_waiting_calls_are_refused_with_the_remedy() -> None:
+    driver = Driver(of_level_11(), settings=SessionSettings(former_deferred_max=2))
+    ref = Reference("", "q", Queue.TYPE, 0, None)
+    takes = [driver.command(ref, QueueOp.TAKE, [], deferred=True) for _ in range(3)]
+    driver.run(lambda: takes[-1].done)
+    assert "`quorate cluster upgrade`" in str(takes[-1].error)
+
+
+def test_each_thing_has_a_limit_of_its_own_for_the_calls_that_wait() -> None:
+    driver = Driver(ModelCluster(), settings=SessionSettings(deferred_a_thing_max=2))
+    crowded, other = (Reference("", name, Queue.TYPE, 0, None) for name in "ab")
+    takes = [driver.command(crowded, QueueOp.TAKE, [], deferred=True) for _ in range(2)]
+    with pytest.raises(Overloaded, match="2 calls that wait for 'a'"):
+        driver.command(crowded, QueueOp.TAKE, [], deferred=True)
+    driver.command(other, QueueOp.TAKE, [], deferred=True)
+    driver.core.cancel(driver.now_ms, takes[0])
+    driver.wait(driver.command(crowded, QueueOp.OFFER, [], encode_value(1)), takes[1])
+    for _ in range(2):
+        driver.command(crowded, QueueOp.TAKE, [], deferred=True)
 
 
 # --- Bounds and mistakes ------------------------------------------------------------------------------

@@ -286,21 +286,24 @@ def test_a_waiting_command_whose_number_comes_again_in_a_batch_goes_on_waiting()
 # --- Answers that are too many, or too large --------------------------------------------------------------
 
 
-def test_at_the_cap_the_rest_of_a_batch_is_refused_without_taking_numbers() -> None:
+@pytest.mark.long("scenarios", but_first=True)
+@pytest.mark.parametrize(("level", "most"), [(11, 1024), (12, ANSWERS_STORED_MAX)])
+def test_at_the_cap_the_rest_of_a_batch_is_refused_without_taking_numbers(level: int, most: int) -> None:
     stage = Stage(CounterMachine.TYPE)
+    stage.group.applier._levels.former = level
     left = 24
-    full, rest = divmod(ANSWERS_STORED_MAX - left, 60)
+    full, rest = divmod(most - left, 60)
     for size in (*[60] * full, rest):
         assert set(codes(stage.add(*[1] * size, acknowledged=0))) == {Code.OK}
     answers = stage.add(*[1] * BATCH_COMMANDS_MAX, acknowledged=0)
     behind = BATCH_COMMANDS_MAX - left - 1
     assert codes(answers) == [Code.OK] * left + [Code.ANSWERS_FULL] + [Code.OUT_OF_ORDER] * behind
-    assert stage.counted == ANSWERS_STORED_MAX
-    again = stage.add(*[1] * 3, sequence=ANSWERS_STORED_MAX + 1, acknowledged=0)
+    assert stage.counted == most
+    again = stage.add(*[1] * 3, sequence=most + 1, acknowledged=0)
     assert codes(again) == [Code.ANSWERS_FULL, Code.OUT_OF_ORDER, Code.OUT_OF_ORDER]
-    again = stage.add(*[1] * 3, sequence=ANSWERS_STORED_MAX + 1, acknowledged=2)
+    again = stage.add(*[1] * 3, sequence=most + 1, acknowledged=2)
     assert codes(again) == [Code.OK, Code.OK, Code.ANSWERS_FULL]
-    assert stage.counted == ANSWERS_STORED_MAX + 2
+    assert stage.counted == most + 2
 
 
 def large(at: int) -> bytes:
