@@ -105,7 +105,10 @@ class DiskSpace:
         return Shortage.NONE
 
     def _look(self) -> int:
-        found = os.statvfs(self._directory)
+        try:
+            found = os.statvfs(self._directory)
+        except FileNotFoundError as error:
+            raise FileNotFoundError(error.errno, "it was deleted while in use", error.filename) from None
         self.free = found.f_bavail * found.f_frsize
         return self.free
 
