@@ -205,8 +205,9 @@ class _Planner:
         return not self._nodes[one.node].is_up
 
     def _is_stuck(self, node: NodeId) -> bool:
-        """Whether a new replica on the node will probably never catch up."""
-        return self._seen.away_s.get(node, 0) >= STUCK_AFTER_S or self._nodes[node].state == NodeState.LOST
+        """Whether a group must not wait for a new replica on the node. One that is being removed may be
+        unable to take the data, and would only have to hand it over again."""
+        return self._seen.away_s.get(node, 0) >= STUCK_AFTER_S or self._nodes[node].state != NodeState.ACTIVE
 
     def _find_central(self) -> NodeUse | None:
         """The node that should lead all groups, if the cluster was founded so."""

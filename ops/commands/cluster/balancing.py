@@ -47,9 +47,12 @@ async def rebalance(*, dry_run: Flag = False, background: Flag = False, common: 
     if dry_run:
         async with reading(common) as client:
             answer = await administer(client, "plan", True)
+            changing = (await administer(client, "cluster"))["changing_groups"]
         if answer["more"]:
             notice(f"these are only the first {len(answer['steps'])} steps")
-        if not answer["steps"]:
+        if changing:
+            notice(f"replicas are still moving in {changing} of the groups: see `quorate status`")
+        elif not answer["steps"]:
             notice("the cluster is balanced: there is nothing to do")
         return await write_result(common.write, Rows(["step"], [{"step": step} for step in answer["steps"]]))
     if background:

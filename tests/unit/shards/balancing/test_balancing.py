@@ -200,6 +200,26 @@ def test_another_node_gets_a_new_replica_whose_node_is_gone() -> None:
     assert [node for node, role in roles.items() if role == ReplicaRole.VOTER] == [1, 2, 5]
 
 
+@pytest.mark.parametrize("leaves", [NodeState.LEAVING, NodeState.LOST])
+@pytest.mark.parametrize(
+    ("others", "source", "voters"),
+    [(0, NodeState.ACTIVE, [1, 2, 3]), (0, NodeState.LEAVING, [1, 2]), (1, NodeState.LEAVING, [1, 2, 5])],
+)
+def test_no_group_waits_for_a_new_replica_on_a_node_that_is_being_removed(
+    leaves: int, others: int, source: int, voters: list[int]
+) -> None:
+    """Node 4 is connected, but may be unable to take the data."""
+    state, group = joined(founded(3, 1), 1 + others), GroupId(1)
+    one, two, three = state.placements[group]
+    new = PlacedReplica(ReplicaId(state.next_replica), NodeId(4))
+    placed = (one, two, new, three._replace(role=ReplicaRole.LEAVING))
+    state = become(become(state, 3, state=source), 4, state=leaves)._replace(
+        placements={**state.placements, group: placed}, next_replica=state.next_replica + 1
+    )
+    (step,) = plan(state, Observations({}, {group: 0}, {}), MANY)
+    assert sorted(one.node for one in step.placed if one.role == ReplicaRole.VOTER) == voters
+
+
 def test_few_replicas_are_on_their_way_to_a_node() -> None:
     state = joined(founded(3, 160), 1)
     reported = {group: voters_sum(placed) for group, placed in state.placements.items()}
