@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.raftgroup.ordering import send
+from quorate.raftgroup.ordering import hear_goal, send
 from quorate.raftgroup.resting import may_follower_rest
 from quorate.raftgroup.state import State, become_follower
 from quorate.raftgroup.types import NOBODY, Entry, Index, InvariantViolation, Message, MessageKind, Role
@@ -19,6 +19,7 @@ def on_append(s: State, m: Message) -> None:
     if s.leader != m.sender or s.role != Role.FOLLOWER:
         _follow(s, m)
     s.elapsed = 0
+    hear_goal(s, m.commit)
     log = s.log
     previous, entries = m.index, m.entries
     if previous == log.last and m.log_term == log.last_term:
@@ -55,6 +56,8 @@ def on_heartbeat(s: State, m: Message) -> None:
                 f"replica {s.id} ends in {s.log.last}, but acknowledged {m.commit}: its log lost entries"
             )
         s.commit = m.commit
+    if m.hint:  # Otherwise the leader may have committed more than it says.
+        hear_goal(s, m.hint)
     s.rest_offer = m.hint if s.config.rests else Index(0)
     if not m.reject:
         send(s, Message(

@@ -34,6 +34,7 @@ def become_leader(s: State) -> None:
     replicas."""
     s.role = Role.LEADER
     s.leader = s.id
+    s.goal = Index(0)
     s.candidacy = Term(0)
     s.failures = s.quick_prevotes = 0
     s.elapsed = s.heartbeat_elapsed = 0

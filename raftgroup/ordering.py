@@ -36,15 +36,17 @@ QUICK_TICKS: Final = (2, 5)
 """The range of those intervals."""
 FAILURES_MAX: Final = 2
 """A candidate's timeout doubles with each failed election, up to this many times: syncs may be slow."""
+UNHEARD: Final = Index(1 << 60)
+"""The goal of a replica that no leader has told how far the log goes."""
 
 
 class Common:
     """What a replica knows in any protocol."""
 
     __slots__ = (
-        "applied", "clock", "commit", "config", "elapsed", "handed", "id", "leader", "log", "membership",
-        "messages", "messages_after_sync", "random", "reads", "role", "saved_commit", "saved_term",
-        "saved_vote", "term", "term_unsynced", "timeout", "transfer_elapsed", "transferee",
+        "applied", "clock", "commit", "config", "elapsed", "goal", "handed", "id", "leader", "log",
+        "membership", "messages", "messages_after_sync", "random", "reads", "role", "saved_commit",
+        "saved_term", "saved_vote", "term", "term_unsynced", "timeout", "transfer_elapsed", "transferee",
         "uncommitted_bytes", "vote", "voters",
     )
 
@@ -69,6 +71,8 @@ class Common:
         self.applied = applied
         self.handed = applied
         """The last entry handed over for applying."""
+        self.goal = UNHEARD
+        """The replica has caught up once it has applied this entry. Later writes do not raise it."""
         if self.commit > self.log.last or self.term < self.log.last_term:
             raise InvariantViolation(
                 f"replica {replica_id}: term {self.term} and commit {self.commit} do not fit a log that ends"
@@ -105,6 +109,12 @@ def hears_leader(s: Common) -> bool:
     """Whether a leader was heard recently, so that this replica must not help to replace it (thesis, section
     4.2.3)."""
     return s.leader != NOBODY and s.elapsed < s.config.election_ticks
+
+
+def hear_goal(s: Common, index: Index) -> None:
+    """A leader tells how far its log goes. A later leader's log may be shorter."""
+    if index < s.goal:
+        s.goal = index
 
 
 def has_output(s: Common) -> bool:
@@ -222,6 +232,18 @@ class Ordering:
     def applied(self) -> Index:
         """The last index that the host has applied."""
         return self._common.applied
+
+    @property
+    def has_caught_up(self) -> bool:
+        """Whether this replica has led, or has applied what its leader had when it first heard from it. Both
+        count from its start, or from :meth:`lost_contact`."""
+        return self._common.applied >= self._common.goal
+
+    def lost_contact(self, member: ReplicaId) -> None:
+        """The connection to a member was lost. If that may be the leader, this replica may fall behind."""
+        s = self._common
+        if s.leader in (member, NOBODY):
+            s.goal = UNHEARD
 
     @property
     def uncommitted_bytes(self) -> int:

@@ -20,7 +20,7 @@ from quorate.raftgroup.nopaxos.state import (
     slice_after,
     ticks_to_send,
 )
-from quorate.raftgroup.ordering import send
+from quorate.raftgroup.ordering import hear_goal, send
 from quorate.raftgroup.quorum import joint_index
 from quorate.raftgroup.read_rounds import ROUNDS_MAX
 from quorate.raftgroup.types import NOBODY, Index, InvariantViolation, Message, MessageKind
@@ -58,6 +58,7 @@ def on_copy(s: State, m: Message) -> None:
         s.skipped = m.context - 1
         log_held(s)
     s.leader_last = max(s.leader_last, m.hint)
+    hear_goal(s, m.hint)
     s.acknowledge = True
 
 
@@ -66,6 +67,7 @@ def on_heartbeat(s: State, m: Message) -> None:
     follow(s, m)
     trust(s, m.hint, m.commit)
     s.leader_last = max(s.leader_last, m.index)
+    hear_goal(s, m.index)
     s.acknowledge = s.acknowledge or m.hint < m.index
     if not m.reject:
         send(s, Message(MessageKind.HEARTBEAT_REPLY, s.id, m.sender, s.term, context=m.context))

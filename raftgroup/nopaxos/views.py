@@ -207,7 +207,7 @@ def _lead(s: State) -> None:
     first = Index(s.log.last + 1)
     sequencer = next((one for one in s.reports if one in s.membership.incoming), s.id)
     lead = s.leading = Leading(s.id, sorted(members_of(s.membership) | {s.id}), sequencer, first)
-    s.role, s.leader = Role.LEADER, s.id
+    s.role, s.leader, s.goal = Role.LEADER, s.id, Index(0)
     s.elapsed = s.failures = s.hurry = s.skipped = 0
     s.log.append(Entry(s.term, first, EntryKind.EMPTY, b""))
     s.uncommitted_bytes = ENTRY_BYTES

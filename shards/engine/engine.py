@@ -237,6 +237,15 @@ class Engine:
             return False
         return all(driver.replica.leader or not driver.replica.is_voter for driver in self.groups.values())
 
+    def catching_up(self) -> list[GroupId]:
+        """The groups whose voter here has a leader, but still lacks a snapshot or the entries that it missed
+        while it was away. Their writes would wait if another voter stopped."""
+        behind = [
+            group for group, driver in self.groups.items()
+            if driver.replica.is_voter and driver.replica.leader and not driver.replica.has_caught_up
+        ]
+        return sorted({*behind, *self.snapshots.catching_up()})
+
     def _figures(self) -> dict[str, Any]:
         """What this node has counted since its start, for its status."""
         database = self._process.database()

@@ -176,6 +176,7 @@ class GroupDriver:
         for replica, at in self.leadership.nodes.items():
             if at == node:
                 self.replica.unreachable(replica)
+                self.replica.lost_contact(replica)
                 if replica == self.replica.leader:
                     self.replica.leader_down()
                     return True

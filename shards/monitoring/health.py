@@ -46,7 +46,7 @@ def checks(engine: Engine) -> list[Check]:
     if not engine.ready and not any(check.problem and not check.is_serving for check in found):
         found.append(Check("replicas", "the node is still creating or opening its replicas"))
     else:
-        found.append(Check("replicas", _groups_text("catching up", engine.snapshots.catching_up())))
+        found.append(Check("replicas", _groups_text("catching up", engine.catching_up())))
     return found
 
 

@@ -14,7 +14,7 @@ _NAMES_SHOWN: Final = 5
 def waits_for(engine: Engine, peers: Peers) -> str:
     """What the node waits for, as in "nodes n2 and n3"; empty if it is ready."""
     if engine.ready:
-        return "snapshots, to catch up" if engine.snapshots.catching_up() else ""
+        return "its replicas to catch up" if engine.catching_up() else ""
     absent = _listed(peers.absent)
     if engine.shard_map is None:
         return absent or "the cluster to form"
