@@ -20,11 +20,12 @@ from quorate.shards.admin.outcome import Outcome, Refusal
 from quorate.shards.admin.outcome import check_types as _check
 from quorate.shards.admin.processes import REFUSALS, process_without_level
 from quorate.shards.admin.user_admin import AccessAdministration
+from quorate.shards.balancing.majorities import groups_text, without_majority
 from quorate.shards.balancing.nodes import ZONE
 from quorate.shards.balancing.planner import place_new_group, replicas_wanted, spare_after_s
 from quorate.shards.balancing.preview import whole_plan
 from quorate.shards.balancing.slots import EVEN, emptied_groups, slots_left
-from quorate.shards.balancing.steps import Limits, Observations, voters_sum
+from quorate.shards.balancing.steps import Limits, Observations
 from quorate.shards.system.computers import computer_of, suffix_of, with_its_processes
 from quorate.shards.system.known_cluster import KnownCluster
 from quorate.shards.system.levels import Levels, obstacle_to_level
@@ -39,7 +40,6 @@ from quorate.shards.system.records import (
 from quorate.shards.system.state import NODE_STATES, ClusterState, Member, NodeState, ReplicaRole, Setting
 from quorate.shards.system.timing import USUAL, Timing, describe_timing, timing_of
 
-GROUPS_NAMED_MAX: Final = 8
 PLANNED_STEPS_MAX: Final = 1000
 """Steps of a plan that is only shown."""
 NEW_GROUPS_MAX: Final = 1000
@@ -241,18 +241,8 @@ class ClusterAdministration:
 
     def _without_quorum(self, cluster: ClusterState, members: list[Member]) -> list[int]:
         """The groups that have no quorum at present, and a voter on one of the nodes."""
-        found, nodes = [], {member.node for member in members}
-        up, reported = {self._node, *self._connected}, self._seen().voters or {}
-        for group, placed in cluster.placements.items():
-            quorums = [{one.node for one in placed if one.role == ReplicaRole.VOTER}]
-            is_changing = reported.get(group) not in (None, voters_sum(placed))
-            if group != SYSTEM_GROUP and (is_changing or len(quorums[0]) < len(placed)):
-                # The newest replica may have nothing yet, and the one that it replaces may still vote.
-                newest = max(placed, key=lambda one: one.replica)
-                quorums.append({one.node for one in placed if one != newest})
-            if any(not nodes.isdisjoint(one) and 2 * len(one & up) <= len(one) for one in quorums):
-                found.append(int(group))
-        return found
+        nodes, up = {member.node for member in members}, {self._node, *self._connected}
+        return without_majority(cluster, nodes, up, self._seen().voters or {})
 
     def _replace(self, cluster: ClusterState, arguments: list[Any]) -> Outcome:
         """``[old node, new node or 0]``: the old node's replicas go to the new one, or to the next that joins
@@ -289,12 +279,15 @@ class ClusterAdministration:
         stuck = self._without_quorum(cluster, whole)
         if stuck and old.state != NodeState.LOST and arguments[2:] != [True]:
             raise Refusal(
-                f"group {', '.join(map(str, stuck[:GROUPS_NAMED_MAX]))} has no majority, so a new node could "
+                f"{groups_text(stuck)} has no majority, so a new node could "
                 f"not get its data: start {name} with its old directory, or another node that is down. If "
                 "their disks are lost for good, see `quorate recover --help`. `quorate member replace "
                 f"{name} --accept-loss` gives {name} up anyway"
             )
         state = NodeState.LEAVING if is_up else NodeState.LOST
+        if arguments[2:] == [True] and not is_up:
+            accepted = {*cluster.settings.get(Setting.LOSS_ACCEPTED, ()), *(one.node for one in whole)}
+            records.append(setting_record(Setting.LOSS_ACCEPTED, sorted(accepted & set(cluster.members))))
         records += [member_record(one, one._replace(state=state)) for one in whole]
         value = {"node": old.node, "name": name, "state": NODE_STATES[state], "without_quorum": stuck}
         return Outcome(value, records)

@@ -6,7 +6,7 @@ repeated at any time: a store that the cluster knows gets the same ids again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from functools import partial
 from random import Random
 from typing import Final, Protocol
@@ -43,6 +43,7 @@ from quorate.shards.peers.membership import (
     encode_request,
     objection_to_asking,
     objection_to_joining,
+    objection_to_taking_name,
 )
 from quorate.shards.process.config import Address, NodeRemoved, StartError, address_text
 from quorate.shards.process.logs import log
@@ -152,8 +153,10 @@ class SystemGroup(Protocol):
 class Admitting:
     """Asks group 0 to admit the nodes that ask this one."""
 
-    def __init__(self, engine: SystemGroup, wake: Callable[[], None]) -> None:
-        """``wake`` tells the engine's driver that there is something in the inbox."""
+    def __init__(self, engine: SystemGroup, up: Callable[[], Set[NodeId]], wake: Callable[[], None]) -> None:
+        """``up`` returns this node and its connected peers. ``wake`` tells the engine's driver that there is
+        something in the inbox."""
+        self._up: Final = up
         self._engine: Final = engine
         self._wake: Final = wake
 
@@ -168,6 +171,9 @@ class Admitting:
         )
         with trio.move_on_after(ADMIT_S):
             while True:
+                state = self._engine.cluster
+                if state is not None and (refusal := objection_to_taking_name(state, hello, self._up())):
+                    raise PeerRefused(refusal)
                 code, result = await self._propose(record)
                 state = self._engine.cluster
                 if code == Code.OK and state is not None:

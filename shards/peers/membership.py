@@ -6,6 +6,7 @@ is below the next one and not in the list was removed. One with a higher id is n
 
 from __future__ import annotations
 
+from collections.abc import Set
 from typing import Any, Final, NamedTuple
 
 from quorate.primitives.errors import ProtocolError
@@ -14,9 +15,10 @@ from quorate.primitives.wire.codec import pack
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.router.shardmap import NodeInfo
+from quorate.shards.balancing.majorities import groups_text, without_majority
 from quorate.shards.peers.handshake import Hello, Refusal, RefusalCode, decode_items
-from quorate.shards.system.computers import NAME_TAKEN, computer_of
-from quorate.shards.system.state import ClusterState, NodeState
+from quorate.shards.system.computers import NAME_TAKEN, computer_of, with_its_processes
+from quorate.shards.system.state import ClusterState, NodeState, Setting
 
 LABELS_MAX: Final = 32
 """Labels of a node."""
@@ -85,6 +87,31 @@ def objection_to_joining(state: ClusterState | None, theirs: Hello) -> Refusal |
             f"the cluster cannot admit nodes at level {state.level}: run `quorate cluster upgrade` first",
         )
     return objection_to_member(state, theirs) or _objection_to_process(state, theirs)
+
+
+def objection_to_taking_name(state: ClusterState, theirs: Hello, up: Set[NodeId]) -> Refusal | None:
+    """Why a new node must wait before it takes the name of a lost one, or None. That ends the lost node for
+    good, so each of its groups needs a majority without it. ``up``: this node and its connected peers."""
+    name = theirs.name
+    old = next((one for one in state.shard_map.nodes.values() if one.name == name), None)
+    if old is None or old.store_id == theirs.store_id or state.members[old.id].state != NodeState.LOST:
+        return None
+    ending = {one.node for one in with_its_processes(state, state.members[old.id])}
+    needy = without_majority(state, ending, {node for node in up if node not in ending}, {})
+    if not needy:
+        return None
+    if not ending.isdisjoint(up):
+        remedy = "it is running, so keep it, and start or replace the other nodes that are down"
+    elif old.id in state.settings.get(Setting.LOSS_ACCEPTED, ()):
+        return None
+    else:
+        remedy = (
+            "start it with its old directory, or start another node that is down. If their disks are lost "
+            f"for good, see `quorate recover --help`. `quorate member replace {name} --accept-loss` gives it "
+            "up anyway"
+        )
+    text = f"{groups_text(needy)} has no majority without the previous {name}: {remedy}"
+    return Refusal(RefusalCode.DISCONNECT, text)
 
 
 def objection_to_asking(mine: Hello, theirs: Hello) -> Refusal | None:

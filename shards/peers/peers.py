@@ -108,7 +108,7 @@ class Peers:
         """While this node replays group 0's log, a name may stand for an earlier node that had it."""
         self.names: Final = {node: peer for peer, node in node_ids.items()}
         """The names of this node and its peers."""
-        self._admitting: Final = Admitting(engine, wake)
+        self._admitting: Final = Admitting(engine, self._up_ids, wake)
         self._clock: Final = clock
         self._wake: Final = wake
         self._started_ms = clock.monotonic_ms()
@@ -128,6 +128,9 @@ class Peers:
         shard_map = self._engine.shard_map
         names = self._node_ids if shard_map is None else [info.name for info in shard_map.nodes.values()]
         return sorted(name for name in names if name != self._name and name not in self._up)
+
+    def _up_ids(self) -> set[NodeId]:
+        return {self._node, *(peer.node for peer in self._up.values())}
 
     def hello(self, purpose: int, expected: str) -> Hello:
         """This node's HELLO or WELCOME."""

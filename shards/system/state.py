@@ -72,6 +72,8 @@ class Setting:
     BACKUP: Final = "backup"
     """The last backup that the cluster saved by itself, or the one under way: ``node``, ``began``, ``ended``,
     ``path``, ``bytes``, ``written`` and ``error``. ``saved``: when the last one that succeeded began."""
+    LOSS_ACCEPTED: Final = "loss-accepted"
+    """The ids of the nodes that ``member replace --accept-loss`` has given up."""
     EMPTY: Final = "empty-group-"
     """With a group's number behind: the group is to be removed, and its slots move to the group in the value,
     or to all others for 0."""

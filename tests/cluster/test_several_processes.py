@@ -8,6 +8,7 @@ import pytest
 import trio
 
 import quorate.blocking
+from quorate.bench.nodes.process import NodeProcess
 from quorate.ops.cli import app
 from quorate.router.wire.connection import encode_hello
 from quorate.router.wire.frames import FrameKind, decode_control, encode_control
@@ -125,6 +126,29 @@ def test_the_only_copy_of_a_group_outlives_the_replacement_of_its_process(tmp_pa
         assert computers.run("recover", str(tmp_path / "n1"), "--yes").returncode == 0
         computers.start(1, 2).wait_until_ready()
         assert computers.add_to_all() == 2
+
+
+@slow
+def test_a_new_computer_takes_a_name_only_once_no_group_needs_the_old_one(tmp_path):
+    with computers_of(tmp_path, 3, 1) as computers:
+        assert computers.add_to_all() == 1
+        assert computers.running[3].end() == 0
+        wait_until(lambda: not computers.run("member", "replace", "n3").returncode)
+        old = computers.start(3, 1)
+        old.wait_until_ready()
+        assert computers.running[2].end() == 0
+        wait_until(lambda: "n2 is not responding" in computers.run("status").stdout)
+        new = computers.running[5] = NodeProcess([
+            "--name", "n3", "--data", str(tmp_path / "new"), "--listen", computers.address(3, 1),
+            "--peer", computers.address(3, 101), "--join", computers.address(1, 100),
+        ], tmp_path / "new.log", log_level="info")
+        wait_until(lambda: "no majority without the previous n3" in new.said(), state=new.said)
+        assert computers.add_to_all() == 2
+        computers.start(2, 1)
+        new.wait_until_ready()
+        computers.wait_for(even([1, 2, 3], 1))
+        assert old.process.wait(GUARD_S) == 0
+        assert computers.add_to_all() == 3
 
 
 @slow

@@ -250,6 +250,10 @@ def _about_away(
         ))
     # A node that others reach is running. Replacing it would give up a healthy copy.
     away = [node["name"] for node in nodes if node["name"] in away and not _is_reached(node, own)]
+    # Only the leader of group 0 tells which nodes are lost. One whose name is taken can never start again.
+    names = {node["name"] for node in nodes}
+    renamed = {node["name"] for node in nodes if _has_lost_its_name(node)}
+    away = [name for name in away if name not in renamed or name.rpartition(".")[0] not in names]
     if away and is_on_database:
         found.append(Reason("warning", f"{_join(away)} is not responding.", "It may be overloaded.", "nodes"))
     elif away:

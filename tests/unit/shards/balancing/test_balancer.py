@@ -10,7 +10,7 @@ from quorate.primitives.wire.codec import decode_value
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.router.wire.frames import HEADER_BYTES, FrameKind, decode_control, encode_control
 from quorate.shards.system.records import member_record, setting_record
-from quorate.shards.system.state import NodeState, ReplicaRole
+from quorate.shards.system.state import NodeState, ReplicaRole, Setting
 from tests.helpers.by_members import Growing
 
 CLIENT = 7
@@ -157,6 +157,8 @@ def test_a_node_that_groups_need_is_given_up_only_if_the_loss_is_accepted() -> N
     assert "--accept-loss" in engines.ask(1, "member-replace", 5, 0)
     assert engines.state.members[5].state == NodeState.ACTIVE
     assert set(needed) <= set(engines.ask(1, "member-replace", 5, 0, True)["without_quorum"])
+    engines.run(200)
+    assert engines.state.settings[Setting.LOSS_ACCEPTED] == [5]
 
 
 def test_a_spare_replaces_a_node_that_stays_away() -> None:

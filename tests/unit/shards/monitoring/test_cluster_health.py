@@ -48,6 +48,16 @@ def test_a_group_that_only_other_nodes_have_counts_as_leaderless() -> None:
     assert "2 groups (7, 8) have no leader." in bad
 
 
+@pytest.mark.parametrize(("name", "is_named"), [("n2.3", False), ("rack.3", True)])
+def test_a_node_whose_name_was_taken_is_never_to_be_started_again(name: str, is_named: bool) -> None:
+    """Group 0 has no leader that could tell which nodes are lost."""
+    found = Overview("n1")
+    nodes = [*NODES[:2], {**NODES[2], "name": name}, NODES[3]]
+    found.take(0, nodes, {1, 2}, {1: answer((0, "follower", None))}, None, [], {0: (1, 3, 4)})
+    (away,) = [one["text"] for one in found.sections["health"] if "not responding" in one["text"]]
+    assert (name in away, "n4" in away) == (is_named, True)
+
+
 def test_a_leader_that_is_slow_to_answer_still_leads() -> None:
     found = overview({1: answer((3, "follower", 2))}, {3: (1, 2), 4: (2, 3)})
     assert found.led == {3: True, 4: True}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.primitives.errors import ProtocolError
+from quorate.primitives.levels import LEVEL
 from quorate.primitives.wire.ids import SYSTEM_GROUP, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.node.platform import SystemClock
@@ -20,10 +21,18 @@ from quorate.shards.peers.membership import (
     objection_to_asking,
     objection_to_joining,
     objection_to_member,
+    objection_to_taking_name,
 )
 from quorate.shards.peers.peers import Peers
 from quorate.shards.system.levels import FORMER_LEVELS, OWN_LEVELS, Levels
-from quorate.shards.system.records import admit_record, forget_record, place_record
+from quorate.shards.system.records import (
+    admit_record,
+    forget_record,
+    member_record,
+    place_record,
+    setting_record,
+)
+from quorate.shards.system.state import NodeState, Setting
 from tests.unit.shards.peers.test_founding_peers import FakeEngine
 from tests.unit.shards.system.test_cluster_state import NEW, Cluster
 from tests.unit.shards.system.test_levels import HELLO
@@ -92,3 +101,37 @@ def test_a_node_keeps_its_id_while_it_replays_the_time_of_an_earlier_node_with_i
     )
     peers.follow(cluster.state)
     assert peers.hello(Purpose.CARRY, "n1").node == 5
+
+
+def lost(*nodes: int) -> Cluster:
+    cluster = Cluster(level=LEVEL)
+    for node in nodes:
+        member = cluster.state.members[NodeId(node)]
+        cluster.apply(member_record(member, member._replace(state=NodeState.LOST)))
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("up", "accepted", "remedy"),
+    [
+        ({1, 2}, [], None), ({1, 2, 3}, [], None), ({1, 3}, [], "it is running"),
+        ({1, 3}, [3], "it is running"), ({1}, [], "--accept-loss"), ({1}, [2], "--accept-loss"),
+        ({1}, [3], None),
+    ],
+)
+def test_a_new_node_waits_for_a_name_while_a_group_needs_the_node_that_has_it(
+    up: set[NodeId], accepted: list[int], remedy: str | None
+) -> None:
+    cluster = lost(3)
+    cluster.apply(setting_record(Setting.LOSS_ACCEPTED, accepted))
+    refusal = objection_to_taking_name(cluster.state, hello(0, "n3", b"4" * 16), up)
+    if remedy is None:
+        assert refusal is None
+    else:
+        assert refusal is not None
+        assert (refusal.code, remedy in refusal.text) == (RefusalCode.DISCONNECT, True)
+
+
+@pytest.mark.parametrize("theirs", [hello(3, "n3", b"\3" * 16), hello(0, "n4", b"4" * 16)])
+def test_neither_the_lost_node_itself_nor_another_name_waits(theirs: Hello) -> None:
+    assert objection_to_taking_name(lost(3).state, theirs, {NodeId(1)}) is None
