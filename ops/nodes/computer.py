@@ -38,7 +38,7 @@ from quorate.router.links.dialing import plain_reason
 from quorate.router.links.network import SYSTEM
 from quorate.shards.process.faults import keep_running
 from quorate.shards.process.logs import log
-from quorate.shards.process.siblings import is_member, missing_directory
+from quorate.shards.process.siblings import foreign_store, foreign_stores, is_member, missing_directory
 from quorate.shards.system.computers import process_name
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def is_kept(directory: Path) -> bool:
     delete it."""
     from quorate.shards.store.directory import may_be_last_copy  # which the supervisor seldom needs
 
-    return is_member(directory) or may_be_last_copy(directory)
+    return is_member(directory) or bool(foreign_store(directory)) or may_be_last_copy(directory)
 
 
 def _is_unused(directory: Path) -> bool:
@@ -194,7 +194,10 @@ class Plan:
         await self._try_ports()
         computer = _Computer(self, served)
         hosts = first.name, first.advertise.host, first.cluster[first.name].host
-        async with answering(first.health, hosts, computer.problems), trio.open_nursery() as nursery:
+        async with (
+            answering(first.health, hosts, computer.problems, computer.warnings),
+            trio.open_nursery() as nursery,
+        ):
             computer.scope = nursery.cancel_scope
             nursery.start_soon(computer.until_signal)
             if until_eof:
@@ -276,6 +279,7 @@ class _Computer:
                     return
                 if is_kept(directory):
                     log.error(
+                        foreign_store(directory) or
                         f"{directory} stays, and its process does not run: the cluster has replaced its "
                         "node, but it may have the last copy of a group. If `quorate status --replicas` "
                         "succeeds, empty it and restart; otherwise `quorate recover` reads it"
@@ -343,6 +347,11 @@ class _Computer:
         found = {name: what and f"it waits for {what}" for name, what in self._waits.items()}
         is_stopping = self.scope.cancel_called or self._first.name not in found
         return {**found, "stopping": "the computer is about to stop" if is_stopping else ""}
+
+    def warnings(self) -> dict[str, str]:
+        """What needs attention although the computer serves."""
+        further = [process_name(self._first.name, number) for number in self._numbers[1:]]
+        return {"directories": foreign_stores(self._first.data, further)}
 
     def _waits_for(self) -> str:
         return "; ".join(f"{what} ({name})" for name, what in self._waits.items() if what)

@@ -15,10 +15,12 @@ from quorate.router.links.network import SYSTEM
 
 @asynccontextmanager
 async def answering(
-    address: Address | None, hosts: Sequence[str], problems: Callable[[], dict[str, str]]
+    address: Address | None, hosts: Sequence[str], problems: Callable[[], dict[str, str]],
+    warnings: Callable[[], dict[str, str]] = dict,
 ) -> AsyncIterator[None]:
     """Answers health checks during the block. ``hosts``: the computer's names. ``problems`` returns the
-    conditions by name, each with what is wrong, or an empty text. Raises Failure if it cannot listen."""
+    conditions by name, each with what is wrong, or an empty text. ``warnings`` returns those that do not
+    keep the computer from serving. Raises Failure if it cannot listen."""
     if address is None:
         yield
         return
@@ -26,7 +28,8 @@ async def answering(
     from quorate.shards.monitoring.http_port import HttpPort, host_names
 
     def conditions() -> list[Check]:
-        return [Check(name, problem) for name, problem in problems().items()]
+        found = [Check(name, problem) for name, problem in problems().items()]
+        return found + [Check(name, text, is_serving=True) for name, text in warnings().items() if text]
 
     try:
         listeners = await SYSTEM.listen(*address)

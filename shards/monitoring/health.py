@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from quorate.shards.engine.engine import Engine
 from quorate.shards.monitoring.measured import MeasuredNode, OnDatabase
-from quorate.shards.process.siblings import missing_directory
+from quorate.shards.process.siblings import foreign_stores, missing_directory
 
 GROUPS_NAMED_MAX: Final = 8
 _DISK_FULL: Final = "it is full, so the node takes no new data; reads succeed"
@@ -26,7 +26,11 @@ class Check(NamedTuple):
 def node_checks(node: MeasuredNode) -> list[Check]:
     """All conditions for a node to be ready. ``/readyz``, its metric and the cluster's verdict use them."""
     lacks = missing_directory(node.name, node.data, node.siblings, node.cluster.voters_away)
-    return [*([Check("processes", f"it waits for {lacks}")] if lacks else []), *checks(node.engine)]
+    found = [
+        Check("processes", lacks and f"it waits for {lacks}"),
+        Check("directories", foreign_stores(node.data, node.siblings), is_serving=True),
+    ]
+    return [*(check for check in found if check.problem), *checks(node.engine)]
 
 
 def checks(engine: Engine) -> list[Check]:

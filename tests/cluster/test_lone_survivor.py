@@ -17,7 +17,7 @@ from quorate.shards.store.directory import DirectoryRefused, StoreDirectory, nod
 from quorate.shards.store.rocks import RocksStore
 from quorate.shards.system.computers import NAME_TAKEN
 from tests.helpers.computers import NAMES, Computers, computers_of, even
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("faults")]
 
@@ -144,6 +144,37 @@ def test_a_store_that_the_recovery_did_not_read_is_never_given_up(data, tmp_path
         directory.mark_unfinished()
     assert recover(data, yes=True) == DONE
     assert len(groups_in(data / "set-aside-1+2")) == 2
+
+
+@pytest.mark.parametrize(("processes", "keeps_first"), [(1, True), (3, False)])
+def test_a_store_that_returns_after_the_recovery_stays_and_is_named_everywhere(
+    data, tmp_path, processes, keeps_first
+):
+    """A first store that is new has an admission, as one that has joined does."""
+    if not keeps_first:
+        remove_files(data)
+    further = data / "+2"
+    further.rename(tmp_path / "unmounted")
+    assert recover(data, yes=True) == DONE
+    (tmp_path / "unmounted").rename(further)
+    before, computers = tables(further), Computers(tmp_path, 1)
+    host = computers.start(1, processes)
+    try:
+        host.wait_until_ready()
+        advice = f"{further} is from before the recovery"
+        wait_until(lambda: advice in computers.said(1))
+        wait_until(lambda: computers.readiness().endswith("\nready\n"), state=computers.readiness)
+        assert advice in computers.readiness()
+        assert advice in computers.run("status").stdout
+        assert host.end() == 0
+        assert tables(further) == before
+        further.rename(tmp_path / "kept")
+        host = computers.start(1, 3)
+        host.wait_until_ready()
+        computers.wait_for(even([1], 3))
+        assert computers.readiness() == "ok\n"
+    finally:
+        host.end()
 
 
 @pytest.mark.interpreted

@@ -25,6 +25,7 @@ from quorate.router.lineage import successor_id
 from quorate.shards.offline.recovering import Remains, Survivor, read_state, sole_admission
 from quorate.shards.ports.store import StoreDamaged, StoreFailed
 from quorate.shards.process.config import StartError, load_machines
+from quorate.shards.process.siblings import record_recovered_cluster
 from quorate.shards.store.aside import set_first_aside, set_further_aside, stores_set_aside
 from quorate.shards.store.directory import (
     DirectoryRefused,
@@ -303,6 +304,8 @@ def _recover(host: _Host, *, yes: bool) -> int | None:
     if directory.founding is None:
         [system] = [one.identity for one in store.replicas() if one.identity.group == SYSTEM_GROUP]
         directory.record_admission(sole_admission(cluster_id, survivor.info, system.replica))
+    else:
+        record_recovered_cluster(directory.path, cluster_id)
     # Before the end: `serve` must not start the further processes as members of the previous cluster.
     host.retire_further(survivor.earlier)
     directory.mark_finished()
