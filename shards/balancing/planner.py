@@ -15,6 +15,7 @@ from typing import Final
 from quorate.primitives.wire.ids import SYSTEM_GROUP, GroupId, NodeId
 from quorate.raftgroup.types import ReplicaId
 from quorate.shards.balancing.leaderships import even_out_leaderships
+from quorate.shards.balancing.majorities import without_majority
 from quorate.shards.balancing.nodes import Candidates, NodeUse, barred, uses_of
 from quorate.shards.balancing.slots import SlotPlanner
 from quorate.shards.balancing.steps import SPARE_AFTER_S, Limits, Observations, Step, voters_sum
@@ -79,7 +80,8 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
         # A spare takes over from a whole computer, which its first node stands for.
         whole = computers[name] if spares and computer_of(name) == name else []
         if whole and member.state == NodeState.ACTIVE:
-            if all(seen.away_s.get(one.node, 0) >= after_s for one in whole):
+            is_due = all(seen.away_s.get(one.node, 0) >= after_s for one in whole)
+            if is_due and not _is_needed(state, seen, whole):
                 reason = f"{name} has been away for {after_s:g} s, and a spare can take over"
                 for one in reversed(whole):  # The first node last: a leader may log only some of the steps.
                     steps.append(Step(member_record(one, one._replace(state=NodeState.LOST)), reason))
@@ -90,6 +92,12 @@ def _plan_nodes(state: ClusterState, seen: Observations) -> list[Step]:
         elif member.state in (NodeState.LEAVING, NodeState.LOST) and member.node not in used:
             steps.append(Step(forget_record(member.node), f"{name} has no replicas any more"))
     return steps
+
+
+def _is_needed(state: ClusterState, seen: Observations, members: list[Member]) -> bool:
+    """Whether a group of these nodes has no majority. A spare could not get its data, so they must return."""
+    up = {node for node in state.members if node not in seen.away_s}
+    return bool(without_majority(state, {one.node for one in members}, up, seen.voters or {}))
 
 
 def _activate(state: ClusterState, spare: Member, lost: Member, steps: list[Step]) -> None:

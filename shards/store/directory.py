@@ -3,7 +3,7 @@
 ==============  ============================================================================
 ``lock``        locked by the process that uses the directory; contains its pid
 ``store``       the store's id, the name of its node and the cluster's feature level
-``founding``    the ids of the stores that founded the cluster, written once
+``founding``    the ids of the stores that founded the cluster, written once; after a recovery, its id too
 ``admission``   instead of ``founding``: what the node learned when it joined its cluster
 ``removed``     why the cluster has removed this node, which never returns
 ``unfinished``  while ``quorate recover`` or ``snapshot restore`` makes the node the whole cluster

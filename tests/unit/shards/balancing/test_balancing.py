@@ -169,6 +169,11 @@ def test_a_spare_takes_over_once_a_node_is_away_for_long() -> None:
     assert set(state.members) == {1, 3, 4} and set(counts(state).values()) == {8}
 
 
+def test_no_spare_takes_over_from_a_node_that_a_group_needs_for_its_majority() -> None:
+    state = joined(founded(3, 3, replicas=1), 1, state=NodeState.SPARE)
+    assert plan(state, Observations({NodeId(2): 300.0}, None, {}), MANY) == []
+
+
 def test_a_step_never_costs_a_quorum() -> None:
     """Node 3 is down, so removing node 2 must wait, although nodes 1 and 3 would be enough later."""
     state = become(founded(3, 8), 2, state=NodeState.LEAVING)
