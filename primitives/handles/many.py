@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from bisect import insort
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from typing import Any, Final, Generic, TypeVar
+
+import anyio
+import anyio.lowlevel
 
 from quorate.primitives.errors import Unavailable
 from quorate.primitives.handles.gathering import check_whole, in_several_queries
@@ -24,6 +27,23 @@ PARTITIONS_AT_ONCE: Final = 16
 _KEYS_BYTES_MAX: Final = ARGUMENT_BYTES_MAX - 64
 _KEY_OVERHEAD_BYTES: Final = 8
 """The most that a key adds to the arguments besides its own bytes: its head, and a value's length."""
+_VALUES_A_LOOK: Final = 16
+_ENCODING_SECONDS: Final = 0.02
+
+
+async def encode_all(port: ClientPort, encode: Callable[[Any], T], values: Iterable[Any]) -> list[T]:
+    """Encodes many values. Typed ones take long, so it lets the client renew its leases in between."""
+    encoded: list[T] = []
+    due = 0.0
+    for value in values if isinstance(values, Iterator) else list(values):
+        encoded.append(encode(value))
+        if not len(encoded) % _VALUES_A_LOOK and port.gathering.step is None:
+            now = port.clock_seconds()
+            if due and now >= due:
+                await anyio.lowlevel.checkpoint()
+            if now >= due:
+                due = port.clock_seconds() + _ENCODING_SECONDS
+    return encoded
 
 
 class Walk(Generic[T]):

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import dataclasses
 import sys
+from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta
@@ -29,7 +30,14 @@ import msgspec.inspect
 
 from quorate.primitives.errors import TooLarge
 from quorate.primitives.handles.plain_codec import Codec
-from quorate.primitives.wire.codec import as_builtin, decode_value, encode_value, where
+from quorate.primitives.wire.codec import (
+    as_builtin,
+    check_shows_all,
+    decode_value,
+    encode_value,
+    plain_datetime,
+    where,
+)
 from quorate.primitives.wire.limits import VALUE_DEPTH_MAX
 from quorate.primitives.wire.unreadable import Unreadable
 
@@ -130,7 +138,9 @@ def _converter(kind: Any) -> Callable[[Any], Any]:
     if _names_pydantic(kind):
         with suppress(TypeError, RuntimeError):  # It also names a class that only msgspec knows.
             return _validator(kind)
-    if isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
+    kind = _unfaked(kind)
+    is_date = kind in (_unfaked(date), _unfaked(datetime))  # Under freezegun, type_info does not know them.
+    if not is_date and isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
         raise TypeError(
             "give a dataclass, attrs class, TypedDict, msgspec Struct, pydantic model, enum, UUID, Decimal, "
             "date or built-in type, or a container of these"
@@ -141,12 +151,21 @@ def _converter(kind: Any) -> Callable[[Any], Any]:
 
 def _hook(kind: Any, value: Any) -> Any:
     """Converts a part whose class msgspec does not know."""
+    if _unfaked(kind) is not kind:
+        return msgspec.convert(value, _unfaked(kind))
     if not _names_pydantic(kind):
         raise TypeError(f"{getattr(kind, '__name__', kind)} is no type that can be stored")
     try:
         return _shared_validator(kind)(value)
     except ValueError as error:
         raise ValueError(_reason(error)) from error
+
+
+def _unfaked(kind: Any) -> Any:
+    """While freezegun stops the clock, the names ``date`` and ``datetime`` mean its subclasses."""
+    if isinstance(kind, type) and kind.__module__.startswith("freezegun"):
+        return next(base for base in kind.__mro__ if base.__module__ == "datetime")
+    return kind
 
 
 def _names_pydantic(kind: Any) -> bool:
@@ -197,7 +216,10 @@ def _stored(value: Any, path: Path, normal: bool) -> Any:
             return _stored(_dumped(value), path, normal)
         return _stored_record(value, fields, path, normal)
     if isinstance(value, Mapping):
-        keys = sorted(((_stored_key(key, path, normal), key) for key in value), key=lambda pair: pair[0])
+        check_shows_all(value, path)
+        keys = [(_stored_key(key, path, normal), key) for key in value]
+        if not isinstance(value, OrderedDict):
+            keys.sort(key=lambda pair: pair[0])
         return {text: _stored(value[key], (*path, text), normal) for text, key in keys}
     if isinstance(value, (list, tuple)):
         return [_stored(part, (*path, at), normal) for at, part in enumerate(value)]
@@ -225,7 +247,7 @@ def _stored_scalar(value: Any, path: Path, normal: bool) -> Any:
     if isinstance(value, Decimal):
         return _normal_decimal(value) if normal and value.is_finite() else str(value)
     if isinstance(value, datetime) and value.utcoffset() is not None:
-        moment = datetime.combine(value.date(), value.timetz())  # Test tools have subclasses.
+        moment = plain_datetime(value)
         if normal:
             with suppress(OverflowError):
                 return moment.astimezone(UTC)
@@ -252,7 +274,7 @@ def _normal_decimal(number: Decimal) -> str:
 def _stored_key(key: Any, path: Path, normal: bool) -> str:
     """Returns the text for a dict's key, as in JSON."""
     stored = _stored(key, path, normal)
-    if type(stored) not in (str, int, float, datetime):
+    if type(stored) not in (str, int, float, _unfaked(datetime)):
         raise TypeError(f"{where(path)} has a key of type {type(key).__name__}, which has no form as text")
     return str(msgspec.to_builtins(stored))
 
@@ -319,6 +341,8 @@ def _difference(value: Any, back: Any, path: Path) -> str:
         if ours is theirs and _is_same(value, back):
             return ""
     elif is_alike or any(isinstance(value, one) and isinstance(back, one) for one in (Mapping, list, tuple)):
+        if is_alike and isinstance(back, OrderedDict) and [*ours] != [*theirs]:
+            return f"{where(path)} would be read in another order"
         for name in {**ours, **theirs}:
             if found := _difference(ours.get(name, _MISSING), theirs.get(name, _MISSING), (*path, name)):
                 return found

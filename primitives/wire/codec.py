@@ -279,7 +279,7 @@ def encode_value(value: Value) -> bytes:
                 return _STR_HEADS[len(text)] + text
         elif _check_value(value, ()):
             return _check_size(_dump_in_order(value))
-        data: bytes = dumps(value, canonical=True)
+        data: bytes = dumps(value, canonical=True, default=_write_datetime)
     except (UnicodeEncodeError, CBOREncodeError) as error:
         raise TypeError(f"the value cannot be stored: {error}") from error
     return _check_size(data)
@@ -302,12 +302,15 @@ def as_builtins(value: Value, path: tuple[object, ...] = (), advice: str = "") -
     value = as_builtin(value)
     if type(value) in _PLAIN or type(value) in (int, datetime, _DATETIME[0]):
         return value
+    if isinstance(value, _DATETIME[0]) and (moment := plain_datetime(value)) == value:
+        return moment
     if not isinstance(value, _CONTAINERS):
         raise TypeError(_other_type(value, path) + advice)
     if len(path) == VALUE_DEPTH_MAX:
         raise TooLarge(f"the value is nested deeper than {VALUE_DEPTH_MAX} levels")
     if not isinstance(value, _CONTAINERS[1]):
         return [as_builtins(part, (*path, at), advice) for at, part in enumerate(value)]
+    check_shows_all(value, path)
     copy: dict[Any, Any] = {}
     for given, part in value.items():
         key = as_builtin(given)
@@ -315,6 +318,23 @@ def as_builtins(value: Value, path: tuple[object, ...] = (), advice: str = "") -
             raise TypeError(_other_key(given, path) + advice)
         copy[key] = as_builtins(part, (*path, key), advice)
     return copy
+
+
+def plain_datetime(value: Any) -> Any:
+    """The real ``datetime`` for an instance of a subclass, as test tools and pendulum have them."""
+    return _DATETIME[0].combine(value.date(), value.timetz())
+
+
+def check_shows_all(value: Any, path: tuple[object, ...]) -> None:
+    """Raises TypeError for a subclass of dict that has more than its ``items()``, as a web form does."""
+    if type(value) is not dict and isinstance(value, _CONTAINERS[1]):
+        inner = _CONTAINERS[1].items(value)
+        shown = _CONTAINERS[1](value.items())
+        if any(type(part) is list and part != shown.get(key, part) for key, part in inner):
+            raise TypeError(
+                f"{where(path)} is a {type(value).__name__}, which has several values for a key: convert it "
+                "to a dict, as in dict(form.lists())"
+            )
 
 
 def as_builtin(value: object) -> Any:
@@ -336,10 +356,16 @@ def _check_size(data: bytes) -> bytes:
 def _dump_in_order(value: Value) -> bytes:
     """Encodes like cbor2's canonical form, but without sorting dicts. cbor2's plain form does not sort and is
     faster, but may have floats longer than necessary."""
-    data: bytes = dumps(value)
+    data: bytes = dumps(value, default=_write_datetime)
     if _LONG_FLOAT in data and _ZEROS in data:
-        data = dumps(value, canonical=True, encoders=_IN_ORDER)
+        data = dumps(value, canonical=True, encoders=_IN_ORDER, default=_write_datetime)
     return data
+
+
+def _write_datetime(encoder: Any, moment: Any) -> None:
+    """cbor2 knows only the class that ``datetime`` named at its first use, perhaps that of freezegun."""
+    encoder.encode_length(_TAG_TYPE, 0)
+    encoder.encode(moment.isoformat().replace("+00:00", "Z"))
 
 
 def _write_dict(encoder: Any, items: dict[str, Any]) -> None:
@@ -481,7 +507,7 @@ def _sorted_item(data: bytes, start: int, levels: int) -> tuple[bytes, int]:
 
 
 def _sorted(data: bytes) -> bytes:
-    return bytes(dumps(decode_value(data), canonical=True))
+    return bytes(dumps(decode_value(data), canonical=True, default=_write_datetime))
 
 
 def _check_value(value: Value, path: tuple[object, ...]) -> int:

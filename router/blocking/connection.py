@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import copy_context
 from copy import copy
 from functools import partial
 from types import TracebackType
@@ -26,27 +27,35 @@ from quorate.primitives.handles.callers import CALLER, GIVE_UP
 from quorate.primitives.handles.handle import Handle, together
 from quorate.primitives.handles.holding import RELEASE_SECONDS, Held
 from quorate.primitives.runtime.exiting import after_exit_handlers
-from quorate.router.blocking.order import Order, Turn
+from quorate.router.blocking.order import ALONE, WRITE, Order, Turn
 from quorate.router.blocking.waits import SteadyClock, reached, steady_seconds
 from quorate.router.client.client import Client
 from quorate.router.client.deliveries import DELIVERY, Delivery
 from quorate.router.client.driver import leave_to_parent
 from quorate.router.client.openers import Openers
+from quorate.router.client.outages import warn
 from quorate.router.client.together import Together
 from quorate.router.session.node_requests import unreachable
 
 CLOSED: Final = "the client is closed"
-EXIT_SECONDS: Final = 2.0
-"""How long the exit of the interpreter waits for sessions to end. That takes a second at most."""
+FINISH_SECONDS: Final = 1.0
+"""How long a closing client waits for submitted writes."""
+EXIT_SECONDS: Final = 3.0
+"""How long the exit of the interpreter waits for sessions to end. That takes another second at most."""
 AT_ONCE_SECONDS: Final = 2.0
 """How long the cluster may take to answer a call with ``timeout=0``. An election is over by then."""
 IDLE_SECONDS: Final = 1.0
 """How often a client that the program has dropped looks whether it still holds anything."""
 SWEEP_SECONDS: Final = 0.05
 """How soon grants are acknowledged whose callers make no other call."""
+_LOOK_SECONDS: Final = 0.005
 _LAST: Final = -100
 """The priority of a finalizer of ``multiprocessing`` that runs after those of the program."""
 
+_OWN_THREAD: Final = (
+    "a blocking call on the client's own thread would wait for itself: callbacks must hand it to another"
+    " thread, or use client.submit and add_done_callback"
+)
 _BY_THE_END: Final = (Unavailable, OutcomeUnknown, SessionLost)
 """Errors of calls that wait while the client ends."""
 
@@ -78,9 +87,10 @@ class Call:
     """
 
     __slots__ = (
-        "_arguments", "_caller", "_is_claimed", "_is_withdrawn", "_method", "_options", "_waiting", "_what",
-        "delivery", "enter_span", "error", "finished", "future", "has_begun", "is_given_up", "is_over",
-        "is_taken", "is_withdrawing", "made", "result", "scope", "timeout", "turn", "would_wait",
+        "_arguments", "_caller", "_context", "_is_claimed", "_is_withdrawn", "_method", "_options",
+        "_waiting", "_what", "delivery", "enter_span", "error", "finished", "future", "has_begun",
+        "is_given_up", "is_over", "is_taken", "is_withdrawing", "made", "result", "scope", "timeout", "turn",
+        "would_wait",
     )
 
     def __init__(
@@ -94,6 +104,8 @@ class Call:
         self.would_wait = False
         """Whether a call with ``timeout=0`` has ended because it would wait for other clients."""
         self._caller: Final = threading.current_thread()
+        self._context: Final = copy_context()
+        """For the program's own code that the call runs, such as the validators of its values."""
         self._method: Final = method
         self._what: Final = what or method
         self._arguments: Final = arguments
@@ -134,12 +146,19 @@ class Call:
         """How many seconds the call may take."""
         return AT_ONCE_SECONDS if self.timeout == 0 else self.timeout
 
+    @property
+    def is_submitted_write(self) -> bool:
+        """Whether it may change something, and waits for no other client and in no thread."""
+        return self.future is not None and self.turn is not None and self.turn.kind in (WRITE, ALONE)
+
     def _give_up(self) -> None:
         self.would_wait = True
         self.scope.cancel()
 
     async def run(self, order: Order) -> None:
         """Executes the call, on the client's thread."""
+        for variable, value in self._context.items():
+            variable.set(value)
         CALLER.set(self._caller)
         GIVE_UP.set(self._give_up if self.timeout == 0 else None)
         DELIVERY.set(self.delivery)
@@ -216,6 +235,26 @@ async def _release(granted: Releasable) -> None:
         await granted.release()
 
 
+class _Future(Future[Any]):
+    """Refuses to wait in the thread that has to complete it."""
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__()
+        self._connection: Final = connection
+
+    def result(self, timeout: float | None = None) -> Any:
+        self._check_waiter(timeout)
+        return super().result(timeout)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        self._check_waiter(timeout)
+        return super().exception(timeout)
+
+    def _check_waiter(self, timeout: float | None) -> None:
+        if self._connection.is_own_thread and timeout != 0 and not self.done():
+            raise RuntimeError(_OWN_THREAD)
+
+
 class Opening(Openers):
     """Stands for the async client of a connection. Opening a handle does not start the connection; everything
     else does."""
@@ -253,8 +292,8 @@ class Connection:
         self._is_abandoned = False
         self._order: Final = Order()
         self._unstarted: Final[deque[Call]] = deque()
-        self._running = 0
-        """The number of calls that have a task."""
+        self._running: Final[set[Call]] = set()
+        """The calls that have a task."""
         self._untaken: list[Call] = []
         """Calls that are over, with grants that their threads may not have yet."""
         self.feeds: Final[set[Any]] = set()
@@ -310,9 +349,11 @@ class Connection:
                     self._token = trio.lowlevel.current_trio_token()
                     self._stopping = trio.Event()
                     self._client = client
+                    is_exiting = self.is_closed  # Then nothing would set the event.
                     self._started.set()
-                    if not self.is_closed:  # Otherwise the interpreter exits already.
+                    if not is_exiting:
                         await self._stopping.wait()
+                        await self._finish_writes()
                         await self._withdraw_untaken()
             except QuorateError as error:  # An embedded node could not start, or had to stop.
                 self._failure = error
@@ -320,6 +361,15 @@ class Connection:
                 self.tasks = None
             # Leaving the client's block gave an outcome to every call that waited for the cluster.
             tasks.cancel_scope.cancel()
+
+    async def _finish_writes(self) -> None:
+        """Nobody may look at the futures of writes that closing ends, so it says how many there are."""
+        writes = [call for call in self._running if call.is_submitted_write and self._failure is None]
+        with trio.move_on_after(FINISH_SECONDS):
+            while writes := [call for call in writes if not call.is_over and call.is_wanted()]:  # noqa: ASYNC110
+                await trio.sleep(_LOOK_SECONDS)
+        if left := sum(not call.is_over for call in writes):
+            warn(f"the client closes with {left} submitted calls unfinished: wait for their futures first")
 
     @property
     def session_timeout(self) -> float:
@@ -376,7 +426,7 @@ class Connection:
             raise self._closed()
 
     def close(self) -> None:
-        """Ends the session, and waits until everything that it held is released, a second at most."""
+        """Ends the session, and waits until everything that it held is released, two seconds at most."""
         with self._starting:
             self.is_closed = True
         if self._thread is not None:
@@ -433,7 +483,7 @@ class Connection:
 
     def submit(self, call: Call) -> Future[Any]:
         """Starts a call and returns its ``Future``. Cancelling that withdraws the call."""
-        future: Future[Any] = Future()
+        future: Future[Any] = _Future(self)
         call.future = future
         if call.limit is not None:
             call.scope.relative_deadline = call.limit
@@ -467,7 +517,7 @@ class Connection:
             call.error, call.is_over = self._closed(), True
             self._finish(call)
         else:
-            self._running += 1
+            self._running.add(call)
             self._unstarted.append(call)
             self.tasks.start_soon(self._execute)
 
@@ -488,7 +538,7 @@ class Connection:
             await order.hand_over(number, partial(self._hand_over, call))
 
     def _hand_over(self, call: Call) -> None:
-        self._running -= 1
+        self._running.discard(call)
         if call.is_given_up or not self._finish(call):
             self._nursery.start_soon(call.withdraw)
         elif call.future is not None:
@@ -598,10 +648,7 @@ class Connection:
 
     def _forbid_own_thread(self) -> None:
         if self.is_own_thread:
-            raise RuntimeError(
-                "a blocking call on the client's own thread would wait for itself: callbacks must hand it to"
-                " another thread, or use client.submit"
-            )
+            raise RuntimeError(_OWN_THREAD)
 
 
 def _shortened(error: BaseException) -> TracebackType | None:

@@ -24,7 +24,7 @@ def as_it_is_now(given: Any) -> Any:
 
 def _copied(given: Any) -> Any:
     kind = type(given)
-    if kind in _PLAIN:
+    if kind in _PLAIN or kind is object:  # The latter is a marker, which must stay itself.
         return given
     if kind is dict:  # Five times as fast as deepcopy.
         return {key: _copied(value) for key, value in given.items()}

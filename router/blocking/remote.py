@@ -6,7 +6,7 @@ import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from copy import copy
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, ParamSpec, Self, TypeVar, overload
@@ -14,6 +14,7 @@ from weakref import finalize
 
 import trio
 
+from quorate.primitives.errors import ClientClosed
 from quorate.primitives.handles import holding
 from quorate.primitives.handles.callers import Entry, OpenBlocks
 from quorate.primitives.handles.gathering import Gathering
@@ -261,7 +262,8 @@ class Held(Remote):
 
     def release(self, *, timeout: float | None = None) -> bool:
         """Releases it and waits for the cluster. Returns False if it was already lost or released. After
-        ``timeout`` seconds, the release goes on in the background."""
+        ``timeout`` seconds, the release goes on in the background. So it does at once in the client's own
+        thread, as in a callback or a finalizer."""
         inner = self._find()
 
         async def release() -> Any:
@@ -271,9 +273,12 @@ class Held(Remote):
                 if self._block is not None:
                     self._block.leave_soon()
 
-        released: bool = self._run(
-            Call(release, what=inner.release, timeout=timeout, turn=turn_of(inner.release))
-        )
+        call = Call(release, what=inner.release, timeout=timeout, turn=turn_of(inner.release))
+        if self._connection.is_own_thread and not self._is_submitting:  # Finalizers run in any thread.
+            with suppress(ClientClosed):  # Closing releases it.
+                self._connection.submit(call)
+            return not _is_over(self)
+        released: bool = self._run(call)
         return released
 
     async def _guard(self) -> Block:
@@ -687,19 +692,20 @@ class ClientBase(Remote):
             raise TypeError(f"submit takes a method of this client, such as jobs.take, not {method!r}")
         submitting = copy(owner)
         submitting._is_submitting, submitting._original = True, owner
-        names = function.__code__.co_varnames[1:]  # A default is only returned, and must stay itself.
-        kept = names.index("default") if "default" in names else None
-        copies = [one if at == kept else as_it_is_now(one) for at, one in enumerate(args)]
-        options = {name: one if name == "default" else as_it_is_now(one) for name, one in kwargs.items()}
+        kept = "" if method.__name__ == "compute" else "default"  # It is only returned, and must stay itself.
+        names = function.__code__.co_varnames[1:]
+        place = names.index(kept) if kept in names else None
+        copies = [one if at == place else as_it_is_now(one) for at, one in enumerate(args)]
+        options = {name: one if name == kept else as_it_is_now(one) for name, one in kwargs.items()}
         future = function(submitting, *copies, **options)
         if not isinstance(future, Future):
             raise TypeError(f"{method.__name__} does not return after one wait: call it directly")
         return future
 
     def close(self) -> None:
-        """Ends the session and releases everything that the client holds, within a second. Calls that still
-        wait raise ``Unavailable`` or ``OutcomeUnknown``. A client that is not closed does this when the
-        program exits."""
+        """Ends the session and releases everything that the client holds, within a second. Submitted writes
+        get another second before that. Calls that still wait raise ``Unavailable`` or ``OutcomeUnknown``. A
+        client that is not closed does this when the program exits."""
         self._sessions.connection.close()
 
     def __enter__(self) -> Self:

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from contextvars import Context, ContextVar
+from dataclasses import dataclass
+from queue import SimpleQueue
 
 import pytest
 
 import quorate.blocking
 from quorate import ClusterMismatch
+from quorate.router.blocking import connection
 from quorate.testing import cluster
 from tests.blocking.test_processes import finish, start
 from tests.helpers.devprocess import environment, free_port
@@ -149,3 +153,75 @@ def test_calls_and_watches_fail_when_another_cluster_has_taken_the_address():
             for call in (lambda: next(events), lambda: entries.put("ann", 2, timeout=GUARD_S)):
                 with pytest.raises(ClusterMismatch, match="open a new client"):
                     call()
+
+
+@pytest.mark.parametrize("first", ["", "check()"])
+def test_dates_are_stored_under_freezegun_and_after_it(node, first):
+    pytest.importorskip("freezegun")
+    done = run(node, f"""
+from __future__ import annotations
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+import freezegun, quorate.blocking
+
+@dataclass
+class Visit:
+    at: datetime
+    days: dict[date, int]
+
+def check():
+    now, client = datetime.now(UTC), quorate.blocking.connect()
+    for kind, value in (object, [now]), (datetime, now), (Visit, Visit(now, {{date.today(): 1}})):
+        client.value("dates", type=kind).set(value)
+        assert client.value("dates", type=kind).get() == value
+{first}
+with freezegun.freeze_time("2020-01-01"):
+    check()
+check()
+""")
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_closing_lets_submitted_writes_finish(node, client, monkeypatch):
+    monkeypatch.setattr(connection, "FINISH_SECONDS", GUARD_S)
+    with quorate.blocking.connect(node.url) as new:
+        new.submit(new.queue("never filled").take)
+        for _ in range(10):
+            new.submit(new.counter("before closing").increment)
+    assert client.counter("before closing").get() == 10
+
+
+def test_the_thread_of_the_client_releases_but_never_waits(client):
+    lock, queue, seen = client.lock("in a callback"), client.queue("calls back"), SimpleQueue()
+    grant = lock.acquire()
+
+    def callback(_):
+        with pytest.raises(RuntimeError, match="would wait for itself"):
+            client.submit(lock.holder).result()
+        seen.put(grant.release())
+
+    client.submit(queue.take).add_done_callback(callback)
+    queue.offer(1)
+    assert seen.get(timeout=GUARD_S) is True
+    assert lock.acquire(timeout=GUARD_S).release()
+
+
+TENANT = ContextVar("tenant")
+
+
+@dataclass
+class Order:
+    shop: str
+
+    def __post_init__(self):
+        assert self.shop == TENANT.get()
+
+
+def test_validators_see_the_context_variables_of_their_caller(client):
+    def use():
+        TENANT.set("a")
+        orders = client.queue("of a tenant", type=Order)
+        orders.offer(Order("a"))
+        assert list(orders.elements()) == [orders.take()] == [Order("a")]
+
+    Context().run(use)

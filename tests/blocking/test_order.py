@@ -105,7 +105,9 @@ def test_a_submitted_call_takes_its_arguments_as_they_are_at_the_call(client):
     futures = [client.submit(queue.offer_many, each_time_the_same())]
     for reused["n"][0] in range(30):
         futures.append(client.submit(entries.put, reused["n"][0], reused))
+        futures.append(client.submit(client.map("reused defaults").compute, reused["n"][0], dict, reused))
     wait(futures)
+    assert dict(client.map("reused defaults").items()) == dict(entries.items())
     assert dict(entries.items()) == {number: {"n": [number]} for number in range(30)}
     assert list(queue.elements()) == [{"n": [number]} for number in range(3)]
     default = object()

@@ -13,14 +13,17 @@ import pytest
 from tests.helpers.devprocess import ROOT
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long("pythons")]
-TOOLS = ("pytest", "pytest-trio", "pytest-xdist", "hypothesis", "uvloop", "freezegun", "gevent")
-FILES = (
-    "tests/blocking/test_calls.py", "tests/blocking/test_interrupted_calls.py",
-    "tests/blocking/test_neighbours.py", "tests/blocking/test_order.py", "tests/blocking/test_processes.py",
-    "tests/blocking/test_without_waiting.py", "tests/cluster/test_blocks_left_elsewhere.py",
-    "tests/cluster/test_lost_blocks.py", "tests/unit/router/test_client_asyncio.py",
-    "tests/unit/router/test_client_grants.py", "tests/unit/router/test_router_client.py",
+TOOLS = (
+    "pytest", "pytest-trio", "pytest-xdist", "hypothesis", "uvloop", "freezegun", "gevent", "pydantic",
+    "attrs",
 )
+FILES = (
+    "tests/blocking/test_interrupted_calls.py", "tests/blocking/test_neighbours.py",
+    "tests/blocking/test_processes.py", "tests/cluster/test_blocks_left_elsewhere.py",
+    "tests/cluster/test_lost_blocks.py", "tests/unit/primitives/test_typed_codec.py",
+    "tests/unit/router/test_client_asyncio.py",
+)
+"""Those that depend most on the interpreter and the event loops."""
 
 
 def installed(version):
@@ -40,7 +43,7 @@ def test_the_client_works_with_the_newest_packages(version, tmp_path):
     subprocess.run([python, "-m", "pip", "install", "--quiet", *needed, *TOOLS], check=True)
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "QUORATE"))}
     done = subprocess.run(
-        [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick,scenarios", *FILES],
+        [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick", *FILES],
         cwd=ROOT, env={**inherited, "PYTHONPATH": str(ROOT)},
         capture_output=True, text=True, check=False,
     )

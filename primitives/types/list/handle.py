@@ -10,7 +10,7 @@ from typing_extensions import TypeForm
 from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import beforehand, check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
-from quorate.primitives.handles.many import Walk, fitting
+from quorate.primitives.handles.many import Walk, encode_all, fitting
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
@@ -97,7 +97,7 @@ class List(WatchedHandle, Generic[V]):
     async def extend(self, values: Iterable[V]) -> None:
         """Appends the values in their order. A command appends up to 200 values and 1 MiB and is atomic. If
         the call fails, the first commands may have taken effect."""
-        encoded = [self._codec.encode(value) for value in values]
+        encoded = await encode_all(self._port, self._codec.encode, values)
         start = 0
         while start < len(encoded):
             part = encoded[start : start + INSERT_MANY_MAX]

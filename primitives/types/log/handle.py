@@ -15,7 +15,7 @@ from quorate.primitives.errors import Code, Compacted, QuorateError, Retry, Sess
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
 from quorate.primitives.handles.items import Turns
-from quorate.primitives.handles.many import Walk, fitting, several
+from quorate.primitives.handles.many import Walk, encode_all, fitting, several
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape, StreamEvent
 from quorate.primitives.handles.watching import Watch, WatchedHandle
@@ -323,7 +323,7 @@ class Log(WatchedHandle, Generic[V]):
     async def append_many(self, values: Iterable[V]) -> list[int]:
         """Appends the entries in their order and returns their indexes. A command appends up to 200 entries
         and 1 MiB, all of them side by side or none."""
-        encoded = [self._codec.encode(value) for value in several(values, "append_many", "values")]
+        encoded = await encode_all(self._port, self._codec.encode, several(values, "append_many", "values"))
         indexes: list[int] = []
         while len(indexes) < len(encoded):
             part = encoded[len(indexes) : len(indexes) + APPEND_MAX]

@@ -23,7 +23,7 @@ from quorate.primitives.handles.handle import (
     check_revision,
 )
 from quorate.primitives.handles.holding import Acquirer, BoundEntries, Held, Holder
-from quorate.primitives.handles.many import Walk, everywhere, fetch_many, send_many, several
+from quorate.primitives.handles.many import Walk, encode_all, everywhere, fetch_many, send_many, several
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import EventShape
@@ -512,7 +512,7 @@ class Map(KeyedHandle[V]):
         if not hasattr(items, "values"):
             raise TypeError(f"put_many takes a dict of keys and values, not a {type(items).__name__}")
         encoded = [encode_key(key) for key in items]
-        values = [self._codec.encode(value) for value in items.values()]
+        values = await encode_all(self._port, self._codec.encode, items.values())
         await send_many(self._port, self._ref, Op.PUT_MANY, to_ttl_ms(ttl), encoded, values)
 
     def cached(self, *, prefix: str | bytes | None = None) -> AbstractAsyncContextManager[CachedMap[V]]:

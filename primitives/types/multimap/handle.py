@@ -12,7 +12,7 @@ from quorate.primitives.errors import Code
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_partitions
 from quorate.primitives.handles.items import Turns
-from quorate.primitives.handles.many import Walk, everywhere, fitting, send_many, several
+from quorate.primitives.handles.many import Walk, encode_all, everywhere, fitting, send_many, several
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -189,7 +189,7 @@ class Multimap(WatchedHandle, Generic[V]):
         commands may have taken effect."""
         if isinstance(items, Mapping):
             raise TypeError("put_many takes pairs of a key and a value, not a dict: pass its items()")
-        pairs = [_pair(self._codec, item) for item in items]
+        pairs = await encode_all(self._port, lambda item: _pair(self._codec, item), items)
         keys, values = [key for key, _ in pairs], [value for _, value in pairs]
         answers = await send_many(self._port, self._ref, Op.PUT, None, keys, values)
         return sum([int(U32.unpack(answer.result)[0]) for answer in answers])
@@ -219,7 +219,7 @@ class Multimap(WatchedHandle, Generic[V]):
         That is atomic for up to 160 values and 1 MiB. Further ones follow in commands like those of
         :meth:`put_many`; if the call fails, some may be missing."""
         values = several(values, "replace_values", "values")
-        data, encoded = encode_key(key), [self._codec.encode_normal(value) for value in values]
+        data, encoded = encode_key(key), await encode_all(self._port, self._codec.encode_normal, values)
         end = min(PUT_MANY_MAX, len(encoded))
         end = fitting([len(value) for value in encoded[:end]], VALUE_BYTES_MAX)
         check_whole(self._port, end, len(encoded))

@@ -11,7 +11,7 @@ from typing_extensions import TypeForm
 from quorate.primitives.errors import Code, Overloaded
 from quorate.primitives.handles.gathering import check_whole
 from quorate.primitives.handles.handle import LINEARIZABLE, ClientPort, ReadLevel, check_int64
-from quorate.primitives.handles.many import Walk, fitting
+from quorate.primitives.handles.many import Walk, encode_all, fitting
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, D, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
 from quorate.primitives.handles.watching import Watch, WatchedHandle
@@ -114,7 +114,7 @@ class Queue(WatchedHandle, Generic[V]):
         """Appends the elements in their order. A command appends up to 200 elements and 1 MiB, all of them
         side by side or none. Raises :class:`QueueFull` when a command finds no room; its ``offered`` says
         how many elements were appended before."""
-        encoded = [self._codec.encode(value) for value in values]
+        encoded = await encode_all(self._port, self._codec.encode, values)
         start = 0
         while start < len(encoded):
             end = min(start + OFFER_MANY_MAX, len(encoded))

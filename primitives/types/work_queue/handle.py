@@ -24,7 +24,7 @@ from quorate.primitives.handles.handle import (
 )
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.primitives.handles.items import Items
-from quorate.primitives.handles.many import Walk, fitting, several
+from quorate.primitives.handles.many import Walk, encode_all, fitting, several
 from quorate.primitives.handles.reference import Reference
 from quorate.primitives.handles.values import PLAIN, UNTYPED, Codec, V, codec_of
 from quorate.primitives.handles.watch import BUFFER_BYTES, EventShape
@@ -386,7 +386,7 @@ class WorkQueue(WatchedHandle, Generic[V]):
             op, first = Op.SUBMIT_EXPIRING, [*first, to_ttl_ms(ttl)]
             if ttl <= delay:
                 raise ValueError(f"no worker would get a task with ttl {ttl} and delay {delay}: raise ttl")
-        encoded = [self._codec.encode(value) for value in several(values, "submit_many", "values")]
+        encoded = await encode_all(self._port, self._codec.encode, several(values, "submit_many", "values"))
         ids: list[int] = []
         while len(ids) < len(encoded):
             part = encoded[len(ids) : len(ids) + SUBMIT_MAX]

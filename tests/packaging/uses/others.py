@@ -63,7 +63,7 @@ class Seats(quorate.StateMachine):
         return seat in self.owners and self.is_alive(self.owners[seat])
 
 
-def test_of_a_machine() -> None:
+def checking_a_machine() -> None:
     seats: quorate.testing.TestedMachine = quorate.testing.machine(Seats)
     caller: quorate.testing.Caller = seats.client()
     print(seats.call("reserve", "1A"), caller.call("reserve", "1B"), seats.ask("is_taken", "1A"))
@@ -71,7 +71,7 @@ def test_of_a_machine() -> None:
     seats.advance(600)
 
 
-async def test_of_a_program(running: quorate.testing.Cluster, node: quorate.testing.Node) -> None:
+async def checking_a_program(running: quorate.testing.Cluster, node: quorate.testing.Node) -> None:
     with quorate.testing.cluster(3) as started:
         assert_type(started, quorate.testing.Cluster)
     async with running.client() as client:

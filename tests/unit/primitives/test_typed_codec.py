@@ -417,3 +417,38 @@ codec_of(set[int]).encode({1})
 assert "pydantic" not in sys.modules
 """
     subprocess.run([sys.executable, "-P", "-c", program], check=True)
+
+
+class Form(dict):
+    """Like Django's QueryDict, it shows the last value of each key."""
+
+    def __getitem__(self, key):
+        return super().__getitem__(key)[-1]
+
+    def items(self):
+        return [(key, self[key]) for key in self]
+
+
+@pytest.mark.parametrize("codec", [PLAIN, codec_of(dict[str, Any])], ids=["plain", "typed"])
+def test_a_dict_that_hides_values_is_refused(codec):
+    with pytest.raises(TypeError, match="Form, which has several values for a key"):
+        codec.encode(Form(topping=["ham", "egg"]))
+    assert codec.read(codec.encode(defaultdict(list, topping=["ham"]))) == {"topping": ["ham"]}
+
+
+def test_an_ordered_dict_keeps_its_order_or_is_refused():
+    class Pipeline(pydantic.BaseModel):
+        steps: OrderedDict[str, int]
+
+    codec, value = codec_of(Pipeline), Pipeline(steps=OrderedDict(test=1, deploy=2))
+    try:
+        assert codec.read(codec.encode(value)) == value
+    except TypeError as error:
+        assert "another order" in str(error)
+
+
+def test_a_subclass_of_datetime_is_stored_as_one():
+    class Moment(datetime):
+        pass
+
+    assert PLAIN.encode([Moment(2030, 1, 2, 12, tzinfo=UTC)]) == PLAIN.encode([NOON])

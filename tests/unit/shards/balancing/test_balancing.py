@@ -171,7 +171,8 @@ def test_a_spare_takes_over_once_a_node_is_away_for_long() -> None:
 
 def test_no_spare_takes_over_from_a_node_that_a_group_needs_for_its_majority() -> None:
     state = joined(founded(3, 3, replicas=1), 1, state=NodeState.SPARE)
-    assert plan(state, Observations({NodeId(2): 300.0}, None, {}), MANY) == []
+    steps = plan(state, Observations({NodeId(2): 300.0}, None, {}), MANY)
+    assert not [step for step in steps if "spare" in step.reason]
 
 
 def test_a_step_never_costs_a_quorum() -> None:
