@@ -24,6 +24,8 @@ FILES = (
     "tests/unit/router/test_client_asyncio.py",
 )
 """Those that depend most on the interpreter and the event loops."""
+QUIET = ("-W", "ignore:It looks like `register_random`")
+"""On Python 3.14, Hypothesis warns of its own generator."""
 
 
 def installed(version):
@@ -43,7 +45,7 @@ def test_the_client_works_with_the_newest_packages(version, tmp_path):
     subprocess.run([python, "-m", "pip", "install", "--quiet", *needed, *TOOLS], check=True)
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "QUORATE"))}
     done = subprocess.run(
-        [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick", *FILES],
+        [python, "-m", "pytest", "-p", "no:cacheprovider", "--tb=short", "--part=quick", *FILES, *QUIET],
         cwd=ROOT, env={**inherited, "PYTHONPATH": str(ROOT)},
         capture_output=True, text=True, check=False,
     )
