@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import AbstractAsyncContextManager
 from contextvars import copy_context
 from types import FrameType, TracebackType
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 from weakref import ref
 
 import anyio
@@ -20,7 +20,7 @@ from quorate.primitives.handles.callers import GIVE_UP, current_callers
 from quorate.primitives.handles.handle import ClientPort, Taking
 from quorate.primitives.runtime.cancelling import Canceller, canceller, task_in
 from quorate.primitives.runtime.checks import check_cancelling, check_frames
-from quorate.primitives.runtime.frames import is_at_yield, origin_of_block, running_trio
+from quorate.primitives.runtime.frames import current_task, is_at_yield, origin_of_block, running_trio
 
 T = TypeVar("T")
 
@@ -84,6 +84,24 @@ class Background(Taking):
         await self.wait()
 
 
+class KeptTask:
+    """Keeps the running task of asyncio from the garbage collector, until it ends or leaves its block. The
+    collector would leave the block in whatever task runs then, and could not wait for the release."""
+
+    __slots__ = ("_task",)
+
+    def __init__(self) -> None:
+        self._task: Any = None if running_trio() is not None else current_task()
+        if self._task is not None:
+            self._task.add_done_callback(self.drop)
+
+    def drop(self, *_: object) -> None:
+        """The task has left the block."""
+        task, self._task = self._task, None
+        if task is not None:
+            task.remove_done_callback(self.drop)
+
+
 class BlockScope(Protocol):
     """Cancels a block, as a cancel scope does."""
 
@@ -118,7 +136,8 @@ class _LooseScope:
     inside the generator, and never a reader that does something else."""
 
     __slots__ = (
-        "_canceller", "_delivering", "_generator", "_held", "_is_following", "_is_open", "_port", "_task",
+        "_canceller", "_delivering", "_generator", "_held", "_is_following", "_is_open", "_kept", "_port",
+        "_task",
     )
 
     def __init__(self, generator: FrameType | None, port: ClientPort | None, held: object) -> None:
@@ -135,6 +154,7 @@ class _LooseScope:
 
     def __enter__(self) -> None:
         self._is_open = True
+        self._kept = KeptTask()
 
     def cancel(self) -> None:
         if self._is_open and self._delivering is None:
@@ -184,6 +204,7 @@ class _LooseScope:
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None, /
     ) -> bool:
         self._is_open, self._held = False, None
+        self._kept.drop()
         if self._delivering is None:
             return False
         self._delivering.cancel()

@@ -212,13 +212,20 @@ class Held(Taking):
             self._lease.release()
 
     async def _release_after_success(self) -> None:
-        """Releases it after a block without an error, shielded from cancellation for ``RELEASE_SECONDS``."""
+        """Releases it after a block without an error, shielded from cancellation for ``RELEASE_SECONDS``.
+        The wait ends with the lease, since the cluster then releases it anyway."""
         with anyio.move_on_after(RELEASE_SECONDS, shield=True) as shelter:
             await self.release()
         if shelter.cancelled_caught:
             # The release goes on in the background. This command is applied after it, so its answer shows
             # that it is done.
-            await self._send_release()
+            with anyio.CancelScope() as scope, self._lease.guard(scope):
+                await self._send_release()
+            if scope.cancelled_caught and not self._lease.is_deleted:
+                self._unconfirmed()
+
+    def _unconfirmed(self) -> None:
+        """The lease was lost after the block, and before the cluster confirmed the release."""
 
     async def _release_after_error(self, error: BaseException) -> None:
         """Releases it while the block's ``error`` propagates. An error of the release does not replace

@@ -58,10 +58,11 @@ _UNSET: Final = msgspec.UNSET
 class TypedCodec(Codec):
     """Encodes, decodes and compares the values of one type."""
 
-    __slots__ = ("_convert", "_name", "_or_none")
+    __slots__ = ("_convert", "_kind", "_name", "_or_none")
 
     def __init__(self, kind: Any, or_none: bool) -> None:
         self._name: Final = f"type={kind.__name__ if isinstance(kind, type) else repr(kind)}"
+        self._kind: Final = kind
         self._or_none: Final = or_none
         try:
             self._convert: Final = _converter(kind)
@@ -72,6 +73,25 @@ class TypedCodec(Codec):
         self.read = self._read
 
     def _encode(self, value: Any, normal: bool = False) -> bytes:
+        try:
+            return self._encode_parts(value, normal)
+        except TypeError:
+            data = self._encode_as_json(value) if _names_pydantic(self._kind) else None
+            if data is None:
+                raise
+            return data
+
+    def _encode_as_json(self, value: Any) -> bytes | None:
+        """pydantic's own form, for models whose serializers or validators know only that. None if the value
+        would not come back from it either."""
+        with suppress(TypeError, ValueError, RuntimeError):
+            adapter = _shared_adapter(self._kind)
+            data = encode_value(adapter.dump_python(value, mode="json", by_alias=True, warnings=False))
+            if not _difference(value, self._read_back(data), ()):
+                return data
+        return None
+
+    def _encode_parts(self, value: Any, normal: bool) -> bytes:
         first = encode_value(_stored(value, (), False))
         back = self._read_back(first)
         if lost := _difference(value, back, ()):
@@ -185,6 +205,11 @@ def _validator(kind: Any) -> Callable[[Any], Any]:
 
 
 _shared_validator: Final = lru_cache(maxsize=256)(_validator)
+
+
+@lru_cache(maxsize=256)
+def _shared_adapter(kind: Any) -> Any:
+    return sys.modules["pydantic"].TypeAdapter(kind)
 
 
 def _reads_names() -> bool:

@@ -15,6 +15,7 @@ from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
 from contextvars import copy_context
 from copy import copy
+from datetime import timedelta
 from functools import partial
 from types import TracebackType
 from typing import Any, Final, Protocol, runtime_checkable
@@ -33,7 +34,7 @@ from quorate.router.client.client import Client
 from quorate.router.client.deliveries import DELIVERY, Delivery
 from quorate.router.client.driver import leave_to_parent
 from quorate.router.client.openers import Openers
-from quorate.router.client.outages import warn
+from quorate.router.client.outages import this_thread, warn
 from quorate.router.client.together import Together
 from quorate.router.session.node_requests import unreachable
 
@@ -44,6 +45,9 @@ EXIT_SECONDS: Final = 3.0
 """How long the exit of the interpreter waits for sessions to end. That takes another second at most."""
 AT_ONCE_SECONDS: Final = 2.0
 """How long the cluster may take to answer a call with ``timeout=0``. An election is over by then."""
+BUSY_SECONDS: Final = 2.5
+"""How long a caller that gives up waits for each answer of the client's thread. That takes a second at most,
+unless a callback holds the thread up. The call is then withdrawn later."""
 IDLE_SECONDS: Final = 1.0
 """How often a client that the program has dropped looks whether it still holds anything."""
 SWEEP_SECONDS: Final = 0.05
@@ -72,7 +76,9 @@ class Releasable(Protocol):
 
 
 def check_timeout(timeout: float | None) -> float | None:
-    """Returns ``timeout``. Raises ValueError unless it is None or a number of seconds from 0."""
+    """Returns ``timeout``. Raises TypeError or ValueError unless it is None, or seconds from 0."""
+    if isinstance(timeout, timedelta):
+        raise TypeError("a timeout is a number of seconds, not a timedelta: pass its total_seconds()")
     if timeout is not None and not timeout >= 0:
         raise ValueError(f"a timeout is a number of seconds from 0, not {timeout}")
     return timeout
@@ -250,6 +256,17 @@ class _Future(Future[Any]):
         self._check_waiter(timeout)
         return super().exception(timeout)
 
+    def add_done_callback(self, fn: Callable[[Future[Any]], object]) -> None:
+        def contained(future: Future[Any]) -> None:
+            try:
+                fn(future)
+            except (SystemExit, KeyboardInterrupt) as error:
+                if not self._connection.is_own_thread:
+                    raise
+                raise RuntimeError("a callback cannot end the client's thread") from error  # Future logs it.
+
+        super().add_done_callback(contained)
+
     def _check_waiter(self, timeout: float | None) -> None:
         if self._connection.is_own_thread and timeout != 0 and not self.done():
             raise RuntimeError(_OWN_THREAD)
@@ -290,6 +307,8 @@ class Connection:
         """The error that :meth:`fail` got."""
         self._is_exiting = False
         self._is_abandoned = False
+        self._unfinished = 0
+        """The number of submitted writes that closing has ended."""
         self._order: Final = Order()
         self._unstarted: Final[deque[Call]] = deque()
         self._running: Final[set[Call]] = set()
@@ -331,6 +350,7 @@ class Connection:
 
     def _run(self) -> None:
         _running.add(self)
+        this_thread.is_waited_for = True
         try:
             trio.run(self._main, clock=SteadyClock())
         except BaseException as error:
@@ -363,13 +383,17 @@ class Connection:
             tasks.cancel_scope.cancel()
 
     async def _finish_writes(self) -> None:
-        """Nobody may look at the futures of writes that closing ends, so it says how many there are."""
+        """Nobody may look at the futures of writes that closing ends, so it counts them for the log."""
         writes = [call for call in self._running if call.is_submitted_write and self._failure is None]
         with trio.move_on_after(FINISH_SECONDS):
             while writes := [call for call in writes if not call.is_over and call.is_wanted()]:  # noqa: ASYNC110
                 await trio.sleep(_LOOK_SECONDS)
-        if left := sum(not call.is_over for call in writes):
-            warn(f"the client closes with {left} submitted calls unfinished: wait for their futures first")
+        self._unfinished = sum(not call.is_over for call in writes)
+
+    def _report_unfinished(self) -> None:
+        left, self._unfinished = self._unfinished, 0
+        if left:
+            warn(f"the client closed with {left} submitted calls unfinished: wait for their futures first")
 
     @property
     def session_timeout(self) -> float:
@@ -434,6 +458,7 @@ class Connection:
             self._started.wait()
             self.stop()
             self._thread.join()
+            self._report_unfinished()
 
     def stop_at_exit(self) -> None:
         """Like :meth:`stop`, when the interpreter exits. Daemon threads that wait for a call keep waiting: an
@@ -445,6 +470,7 @@ class Connection:
         """Waits for the end of the thread."""
         if self._thread is not None:
             self._thread.join(max(0.0, seconds))
+            self._report_unfinished()
 
     def abandon(self) -> None:
         """Leaves the connection to the process that this one was forked from. The async client closes its
@@ -465,7 +491,8 @@ class Connection:
             self._submit(call)
             if not reached(call.is_finished, call.limit):
                 self.post(call.scope.cancel)
-                reached(call.is_finished, None)
+                if not reached(call.is_finished, BUSY_SECONDS):
+                    raise TimeoutError(f"{call} took too long: the client's thread is busy")
             error = self._error(call)
             outcome = call.outcome() if error is None else None
             if not call.take():
@@ -608,7 +635,7 @@ class Connection:
         waiting = threading.Lock()
         waiting.acquire()
         if self.post(self._begin_withdrawal, call, waiting):
-            waiting.acquire()
+            waiting.acquire(timeout=BUSY_SECONDS)
 
     def _begin_withdrawal(self, call: Call, waiting: threading.Lock) -> None:
         call.when_withdrawn(waiting)

@@ -21,6 +21,8 @@ READ: Final = "read"
 WRITE: Final = "write"
 WAIT: Final = "wait"
 """A write that may wait for other clients. It begins in its turn, and holds up no later call."""
+LOOK: Final = "look"
+"""The same for a call that begins with a read."""
 ALONE: Final = "alone"
 """Any other call. That is always correct, so the table only lists what may overlap."""
 
@@ -30,10 +32,11 @@ _METHODS: Final = {
     WRITE: "abort acknowledge add add_once append call complete count_down create decrement discard fail "
     "forget get_and_add get_and_put get_and_set increment insert offer poll pop put put_if_absent release "
     "remove replace reset retry save set set_ttl submit try_acquire try_join try_take unset update",
-    WAIT: "acquire enter join leave receive send send_all send_any stand take take_many wait wait_for "
-    "wait_for_change",
+    WAIT: "acquire enter join leave receive send send_all send_any stand take take_many wait",
+    LOOK: "wait_for wait_for_change",
 }
 _KINDS: Final = {name: kind for kind, names in _METHODS.items() for name in names.split()}
+_BEGINS_AS: Final = {WAIT: WRITE, LOOK: READ}
 _LONGER: Final = {
     "etcd": {"put", "put_if_absent", "remove", "replace"}, "list": {"remove"}, "multimap": {"get"},
     "sorted_map": {"append"}, "sorted_set": {"append"}, "tree": {"put", "remove"},
@@ -79,7 +82,7 @@ class _Lane:
         self.changed: Final = trio.lowlevel.ParkingLot()
 
     def is_in_the_way(self, turn: Turn) -> bool:
-        wanted = WRITE if turn.kind == WAIT else turn.kind
+        wanted = _BEGINS_AS.get(turn.kind, turn.kind)
         for name, kind in self.running:
             if ALONE in (kind, wanted) or (name == turn.name and kind != wanted):
                 return True
@@ -110,7 +113,7 @@ class Order:
                 async with lane.door:
                     while lane.is_in_the_way(turn):
                         await lane.changed.park()
-            if turn.kind == WAIT:
+            if turn.kind in _BEGINS_AS:
                 return await call()
             lane.running[running] += 1
             try:

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import anyio
 
+from quorate.primitives.handles.blocks import KeptTask
 from quorate.primitives.wire.records import Answer
 from quorate.router.client.driver import (
     CONNECT_SECONDS,
@@ -93,6 +94,8 @@ class AsyncioDriver(ClientDriver):
         """When the timer runs the pump."""
         self._is_stopped = True
         self._failure: Exception | None = None
+        self.kept: KeptTask
+        """The task in the client's block. The pump's timer keeps the driver, and so that task."""
 
     # --- Calls ----------------------------------------------------------------------------------------
 
@@ -285,6 +288,7 @@ class _Running:
         self._driver: Final = driver
 
     async def __aenter__(self) -> None:
+        self._driver.kept = KeptTask()
         self._driver.start()
 
     async def __aexit__(
@@ -292,6 +296,7 @@ class _Running:
     ) -> None:
         if not self._driver.is_here():
             return  # The program closed the loop first, and Python closes the coroutines that it abandoned.
+        self._driver.kept.drop()
         if error is not None:
             self._driver.explain(error)
         await self._driver.stop()

@@ -5,6 +5,8 @@ from __future__ import annotations
 
 import logging
 import sys
+import threading
+import traceback
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -40,20 +42,40 @@ class Outage:
 Tell = Callable[[Outage], None]
 
 
-def log_outage(outage: Outage) -> None:
-    """Logs to the program's structlog if that is configured, else to the standard library's logger
-    ``quorate``, which prints warnings to standard error by default."""
-    structlog: Any = sys.modules.get("structlog")  # Without an import, it is not configured.
-    if structlog is None or not structlog.is_configured():
-        logging.getLogger("quorate").log(
-            logging.WARNING if outage.failures else logging.INFO, "quorate: %s", outage
-        )
+class _Thread(threading.local):
+    is_waited_for = False
+    """Whether other threads wait for this one, perhaps inside a handler of the log and with its lock."""
+
+
+this_thread: Final = _Thread()
+
+
+def _log(level: int, line: str, event: str, **fields: Any) -> None:
+    """Logs ``event`` to the program's structlog if that is configured, else ``line`` to the standard
+    library's logger ``quorate``, which prints warnings to standard error by default."""
+    if this_thread.is_waited_for:
+        with suppress(RuntimeError):  # The interpreter exits, or has no threads left.
+            threading.Thread(target=_log, args=(level, line, event), kwargs=fields, daemon=True).start()
         return
-    with suppress(OSError, ValueError):  # A full disk or a closed log file must not stop the client.
-        if outage.failures:
-            structlog.get_logger().warning("no node can be reached", failures=dict(outage.failures))
+    structlog: Any = sys.modules.get("structlog")  # Without an import, it is not configured.
+    try:
+        if structlog is None or not structlog.is_configured():
+            logging.getLogger("quorate").log(level, "quorate: %s", line)
+        elif level == logging.INFO:
+            structlog.get_logger().info(event, **fields)
         else:
-            structlog.get_logger().info("a node can be reached again", seconds=round(outage.seconds, 1))
+            structlog.get_logger().warning(event, **fields)
+    except Exception:  # Neither a program's handler nor a full disk may stop the client.
+        with suppress(OSError, ValueError):
+            traceback.print_exc()
+
+
+def log_outage(outage: Outage) -> None:
+    """Tells the program's log."""
+    if outage.failures:
+        _log(logging.WARNING, str(outage), "no node can be reached", failures=dict(outage.failures))
+    else:
+        _log(logging.INFO, str(outage), "a node can be reached again", seconds=round(outage.seconds, 1))
 
 
 def refresh(credentials: Credentials) -> None:
@@ -65,13 +87,8 @@ def refresh(credentials: Credentials) -> None:
 
 
 def warn(text: str) -> None:
-    """Logs a warning where :func:`log_outage` does."""
-    structlog: Any = sys.modules.get("structlog")
-    if structlog is None or not structlog.is_configured():
-        logging.getLogger("quorate").warning("quorate: %s", text)
-        return
-    with suppress(OSError, ValueError):
-        structlog.get_logger().warning(text)
+    """Writes a warning to the program's log."""
+    _log(logging.WARNING, text, text)
 
 
 class Outages:

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from contextlib import nullcontext
 from contextvars import Context, ContextVar
 from dataclasses import dataclass
 from queue import SimpleQueue
+from threading import Event
+from types import SimpleNamespace
 
 import pytest
 
 import quorate.blocking
-from quorate import ClusterMismatch
+from quorate import ClusterMismatch, SessionLost
+from quorate.primitives.types.map import handle_cached
 from quorate.router.blocking import connection
 from quorate.testing import cluster
 from tests.blocking.test_processes import finish, start
 from tests.helpers.devprocess import environment, free_port
-from tests.helpers.waiting import GUARD_S
+from tests.helpers.waiting import GUARD_S, wait_until
 
 pytestmark = pytest.mark.cluster
 
@@ -225,3 +229,54 @@ def test_validators_see_the_context_variables_of_their_caller(client):
         assert list(orders.elements()) == [orders.take()] == [Order("a")]
 
     Context().run(use)
+
+
+def test_a_timeout_ends_and_the_client_lives_whatever_a_callback_does(client, monkeypatch, caplog):
+    monkeypatch.setattr(connection, "BUSY_SECONDS", 0.05)
+    queue, lock, entered, leave = client.queue("busy thread"), client.lock("busy"), Event(), Event()
+    client.submit(queue.take).add_done_callback(lambda _: (entered.set(), leave.wait(GUARD_S), sys.exit()))
+    client.submit(queue.offer, 1)
+    assert entered.wait(GUARD_S)
+    with pytest.raises(TimeoutError, match="the client's thread is busy"):
+        lock.acquire(timeout=0.01)
+    leave.set()
+    assert lock.acquire(timeout=GUARD_S).release()
+    assert "cannot end the client's thread" in caplog.text
+
+
+def test_the_thread_of_the_client_runs_no_handler_of_the_log(node):
+    program = """
+import logging, queue
+threads = queue.SimpleQueue()
+class Handler(logging.Handler):
+    def emit(self, record):
+        threads.put(threading.current_thread().name)
+logging.getLogger().addHandler(Handler())
+cut_off = quorate.blocking.connect("quorate://127.0.0.1:1")
+cut_off.submit(cut_off.counter("c").get)
+assert threads.get(timeout=GUARD_S) != "quorate client"
+"""
+    finish(start(node, program))
+
+
+def test_cached_entries_are_listed_as_they_were_and_refuse_a_forked_process(client, monkeypatch):
+    hosts = client.map("cached hosts")
+    hosts.put_many({"a": 1, "b": 2})
+    with hosts.cached() as entries:
+        items, values = entries.items(), entries.values()
+        hosts.clear()
+        wait_until(lambda: not entries.copy())
+        assert (dict(items), sum(values)) == ({"a": 1, "b": 2}, 3)
+        with monkeypatch.context() as patch, pytest.raises(RuntimeError, match="call cached"):
+            patch.setattr(handle_cached, "os", SimpleNamespace(getpid=lambda: 0))
+            len(entries)
+
+
+@pytest.mark.long("scenarios")
+@pytest.mark.parametrize("is_task", [False, True])
+def test_leaving_a_block_in_an_outage_ends_with_the_lease(is_task):
+    with cluster(1) as nodes, quorate.blocking.connect(nodes.url, session_timeout=6) as client:
+        client.work_queue("jobs").submit(1)
+        block = client.work_queue("jobs").take() if is_task else client.lock("report")
+        with pytest.raises(SessionLost, match="may run again") if is_task else nullcontext(), block:
+            nodes.kill()

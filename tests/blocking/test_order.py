@@ -133,3 +133,10 @@ def test_calls_that_wait_in_one_slot_leave_room_for_other_things_there(client):
     for name in "ab":
         shop.queue(name).offer_many(range(550))
     assert sorted(results(takes)) == sorted([*range(550)] * 2)
+
+
+def test_a_wait_for_keys_sees_the_writes_that_were_submitted_before(client):
+    entries = client.map("waited for")
+    for number in range(10):
+        client.submit(entries.put, "job", number)
+        assert entries.wait_for(["job"], timeout=GUARD_S) == {"job": number}

@@ -189,7 +189,7 @@ def work():
     visits.set(7)
 
 visits.set(0)
-worker = multiprocessing.get_context("fork").Process(target=threading.Thread(target=work).start)
+worker = multiprocessing.get_context("fork").Process(target=lambda: threading.Thread(target=work).start())
 worker.start()
 worker.join()
 assert visits.get() == 7

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import time
+import weakref
 from contextlib import AsyncExitStack, suppress
 
 import anyio
@@ -126,6 +128,24 @@ def test_a_block_is_cancelled_between_two_shields(url):  # noqa: F811
                 for _ in range(10):
                     await anyio.to_thread.run_sync(time.sleep, 0.02)
                 pytest.fail("it was not cancelled")
+
+    on_asyncio(url, story)
+
+
+@pytest.mark.parametrize("kind", ["lock", "connect"])
+def test_the_collector_spares_a_task_for_as_long_as_it_is_in_a_block(url, kind):  # noqa: F811
+    async def story(client):
+        async def hold():
+            async with client.lock("lock") if kind == "lock" else quorate.connect(url):
+                entered.set()
+                await asyncio.Event().wait()
+
+        entered = asyncio.Event()
+        task = weakref.ref(asyncio.create_task(hold()))
+        await entered.wait()
+        gc.collect()
+        task().cancel()
+        await asyncio.wait([task()])
 
     on_asyncio(url, story)
 

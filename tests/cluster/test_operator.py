@@ -21,6 +21,7 @@ PLANTED = {
             (HEALTH, "if is_stuck else", "if False else"),
             (HEALTH, "if _has_lost_its_name(node) else", "if False else"),
             ("shards/admin/cluster_admin.py", "if stuck and old.state", "if False and old.state"),
+            ("shards/peers/membership.py", "if not needy:", "if True:"),
             ("ops/nodes/computer.py", "if is_kept(directory):", "if False:"),
         ],
     ),

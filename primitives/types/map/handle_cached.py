@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+import os
+from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from functools import partial
 from types import TracebackType
 from typing import Any, Final
@@ -21,7 +22,7 @@ class CachedMap(Mapping[Any, V]):
     """The entries of a map in this process, to be read like a dict, without waiting; see
     :meth:`Map.cached`."""
 
-    __slots__ = ("_entries", "_error", "_events", "_partitions")
+    __slots__ = ("_entries", "_error", "_events", "_partitions", "_process")
 
     def __init__(self) -> None:
         self._entries: dict[Any, Any] = {}
@@ -32,11 +33,17 @@ class CachedMap(Mapping[Any, V]):
         listed."""
         self._error: Exception | None = None
         """Why no change will arrive any more."""
+        self._process: Final = os.getpid()
 
     def _current(self) -> dict[Any, V]:
         """The entries, with all changes that have arrived."""
         if self._error is not None:  # Nothing cancels the block of a thread, or a reader outside the block.
             raise self._error.with_traceback(None)
+        if self._process != os.getpid():
+            raise RuntimeError(
+                f"these entries follow the map only in process {self._process}, from which this one was"
+                " forked: call cached() here"
+            )
         if self._events is not None:
             try:
                 while (event := self._events.take()) is not None:
@@ -88,6 +95,18 @@ class CachedMap(Mapping[Any, V]):
     def __iter__(self) -> Iterator[Any]:
         """Iterates over the present keys. The entries may change meanwhile."""
         return iter(list(self._current()))
+
+    def copy(self) -> dict[Any, V]:
+        """Returns the present entries as a dict. ``dict(entries)`` raises KeyError if one goes meanwhile."""
+        return self._current().copy()
+
+    def items(self) -> ItemsView[Any, V]:
+        """The present keys and values. Later changes do not show in them."""
+        return self.copy().items()
+
+    def values(self) -> ValuesView[V]:
+        """The present values. Later changes do not show in them."""
+        return self.copy().values()
 
     def __repr__(self) -> str:
         return f"<cached map of {len(self._entries)} entries>"

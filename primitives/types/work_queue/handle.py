@@ -230,6 +230,9 @@ class Task(Held, Generic[V]):
         self._verdict = (Op.COMPLETE, [])
         await super()._release_after_success()
 
+    def _unconfirmed(self) -> None:
+        raise SessionLost(f"the lease was lost before task {self.id} was completed: it may run again")
+
     async def _release_after_error(self, error: BaseException) -> None:
         if isinstance(error, Exception) and not isinstance(error, Interrupted):
             self._verdict = (Op.FAIL, [self._retry_ms])

@@ -452,3 +452,16 @@ def test_a_subclass_of_datetime_is_stored_as_one():
         pass
 
     assert PLAIN.encode([Moment(2030, 1, 2, 12, tzinfo=UTC)]) == PLAIN.encode([NOON])
+
+
+def test_a_model_that_only_survives_pydantic_s_json_form_is_stored_in_that():
+    class Meeting(pydantic.BaseModel):
+        zone: ZoneInfo
+        key: Annotated[
+            pydantic.SecretStr,
+            pydantic.PlainSerializer(pydantic.SecretStr.get_secret_value, when_used="json")
+        ]
+
+    codec, value = codec_of(Meeting), Meeting(zone="Europe/Oslo", key="open")
+    assert decode_value(codec.encode(value)) == {"zone": "Europe/Oslo", "key": "open"}
+    assert codec.read(codec.encode(value)) == value
