@@ -149,7 +149,8 @@ class Operator:
                 has_acted = silences >= SILENCES_MAX and await self._start_all()
             else:
                 silences = 0
-                if look.is_healthy:
+                # Nodes of the former release know no rules, and say only that they rebalance.
+                if look.is_healthy and not all(host.is_former for host in hosts.all.values()):
                     await check_placement(hosts, look.status["map_version"])
                 if look.is_safe and not is_stop_checked:
                     is_stop_checked = True
