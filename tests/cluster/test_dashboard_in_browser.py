@@ -152,7 +152,9 @@ def test_a_user_signs_in_with_a_token_over_https(window: Browser, tmp_path: Path
             for width in (320, 800, 1600):
                 window.show(width)
                 assert window.run("return document.documentElement.scrollWidth") <= width
-            window.press(*"quorate_0123_wrong", ENTER)  # The field has the focus.
+            window.press(*"quorate_0123_wrong")  # The field has the focus.
+            submit = "const field = document.activeElement; field.form.requestSubmit(); return field.value"
+            assert window.run(submit) == "", "the next token would be added to this one"
             window.wait_for("This token is not valid.")
             window.press(*token, ENTER)
             window.wait_for("3 of 3 nodes answer")

@@ -141,6 +141,7 @@ function signInForm() {
     onsubmit: (event) => {
       event.preventDefault();
       signIn(new FormData(event.target).get("token").trim());
+      event.target.reset(); // A refusal may come before the next frame. This form then stays.
     },
   }, h("h1", {}, "Sign in"), h("p", { role: "status", class: isSignedIn() ? "refused" : undefined }, live.why),
   h("label", { class: "field" }, "Token", h("input", {
