@@ -124,8 +124,9 @@ async def maps(m: quorate.Map[User]) -> None:
     print(await m.wait_for_change({"a": 0}), await m.size(), [key async for key in m.keys()])  # noqa: SIM118
     async with m.cached() as cached:
         assert_type(cached.get("a"), User | None)
-        assert_type(cached.copy()["a"], User)
-        print(cached.items(), cached.values())
+        entries: quorate.CachedMap[User] = cached
+        assert_type(entries.copy()["a"], User)
+        print(entries.items(), entries.values())
     async with m.watch(prefix="a", position=await m.position()) as events:
         async for event in events:
             assert_type(event.value, User | None)

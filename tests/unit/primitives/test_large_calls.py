@@ -19,6 +19,9 @@ class Immediate:
 
     gathering = Gathering()
 
+    def clock_seconds(self) -> float:
+        return 0.0
+
     async def command(self, *_: Any, **__: Any) -> Answer:
         """Done."""
         return Answer(0, Revision(1), U32.pack(1))
