@@ -184,6 +184,18 @@ def test_sending_fails_in_an_outage_and_works_after_it(system: Any) -> None:
 
 
 @only_quorate
+def test_remote_control_fails_in_an_outage(system: Any) -> None:
+    control = system.app(broker_connection_timeout=1).control
+    commands = [control.enable_events, lambda: control.revoke("some id"), lambda: control.ping(timeout=0.1)]
+    for command in commands:
+        command()
+    system.take_down()
+    for command in commands:
+        with pytest.raises(OperationalError):
+            command()
+
+
+@only_quorate
 def test_the_first_task_that_a_process_sends_outlasts_an_outage(system: Any) -> None:
     system.app(broker_connection_timeout=2, task_publish_retry=False)
     worker, app = system.worker(*ALONE), system.app(broker_connection_timeout=GUARD_S)

@@ -5,23 +5,25 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
+
+from kombu.exceptions import OperationalError
 
 from quorate.ops.integrations.outages import TRANSIENT, is_in_task
 
 logger: Final = logging.getLogger("quorate.celery.broker")
 
 
-class BrokerUnavailable(ConnectionError):
+class BrokerUnavailable(ConnectionError, OperationalError):
     """The cluster did not serve a call, or the consumer lost its messages. kombu and Celery connect again. A
     publish that raises it may have taken effect."""
 
 
-class BrokerGone(Exception):
-    """The same in a worker's event loop. kombu does not repeat the call, as it would without a limit for
-    heartbeats and replies. Celery connects again in its own loop, where it sees signals."""
+class BrokerGone(OperationalError):
+    """The same for calls that kombu would repeat without a limit: commands, heartbeats and replies. A worker
+    connects again in its own loop, where it sees signals."""
 
 
 _loops: Final[set[tuple[int, int]]] = set()
@@ -34,10 +36,11 @@ def note_event_loop() -> None:
 
 
 @contextmanager
-def connection_errors() -> Iterator[None]:
-    """Raises transient errors as connection errors. kombu would take a TimeoutError for an idle queue."""
+def connection_errors(is_final: Callable[[], bool] = lambda: False) -> Iterator[None]:
+    """Raises transient errors as connection errors. kombu would take a TimeoutError for an idle queue. If
+    ``is_final()``, it does not repeat the call."""
     try:
         yield
     except (*TRANSIENT, BrokerUnavailable) as error:
         is_in_loop = (os.getpid(), threading.get_ident()) in _loops and not is_in_task()
-        raise (BrokerGone if is_in_loop else BrokerUnavailable)(str(error)) from error
+        raise (BrokerGone if is_in_loop or is_final() else BrokerUnavailable)(str(error)) from error

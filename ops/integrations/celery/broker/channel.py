@@ -51,7 +51,7 @@ def _calling(method: Callable[..., T]) -> Callable[..., T]:
 
     @wraps(method)
     def call(channel: Channel, /, *arguments: Any, **options: Any) -> T:
-        with channel._open.calling():
+        with channel._open.calling(options.get("exchange") or ""):
             return method(channel, *arguments, **options)
 
     return call

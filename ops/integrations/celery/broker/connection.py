@@ -25,7 +25,7 @@ from quorate.ops.integrations.celery.broker.local_queues import LocalQueues
 from quorate.ops.integrations.celery.broker.options import Options
 from quorate.ops.integrations.celery.broker.publishing import Publisher
 from quorate.ops.integrations.celery.broker.shared_queues import Outcomes
-from quorate.ops.integrations.celery.broker.topology import Topology, keeper_of
+from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands, keeper_of
 from quorate.ops.integrations.clients import is_replaced
 from quorate.ops.integrations.outages import Outage
 from quorate.ops.integrations.parts import parts_of
@@ -92,9 +92,14 @@ class Connection:
             )
 
     @contextmanager
-    def calling(self) -> Iterator[None]:
-        """A block with calls to the cluster. It raises a connection error while that is down."""
-        with connection_errors(), self._outage.heeded(self.client.connect_timeout):
+    def calling(self, exchange: str = "") -> Iterator[None]:
+        """A block with calls to the cluster, for ``exchange``. It raises a connection error while that is
+        down."""
+
+        def is_final() -> bool:  # A client that was replaced fails only until kombu connects again.
+            return is_for_commands(exchange) and not is_replaced(self.cluster)
+
+        with connection_errors(is_final), self._outage.heeded(self.client.connect_timeout):
             yield
 
     def read_parts(self, reference: bytes) -> Any:

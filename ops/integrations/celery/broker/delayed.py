@@ -18,7 +18,7 @@ from kombu.utils.json import dumps, loads
 
 from quorate.ops.integrations.celery.broker.calls import logger
 from quorate.ops.integrations.celery.broker.envelopes import Envelope, headers_of
-from quorate.ops.integrations.celery.broker.topology import Topology
+from quorate.ops.integrations.celery.broker.topology import Topology, is_for_commands
 from quorate.ops.integrations.clients import call_each
 from quorate.ops.integrations.outages import TRANSIENT
 from quorate.ops.integrations.settings import time_to_live
@@ -104,7 +104,7 @@ def _is_among(value: Any, ids: set[str]) -> bool:
 
 def revoked_ids(message: Mapping[str, Any], exchange: str) -> list[Any]:
     """Returns the ids in a message that is Celery's command ``revoke`` for all workers."""
-    if not exchange.endswith(".pidbox") or message["headers"].keys() != {"clock", "expires"}:
+    if not is_for_commands(exchange) or message["headers"].keys() != {"clock", "expires"}:
         return []
     kind, encoding = message["content_type"], message["content_encoding"]
     match serialization.loads(message["body"], kind, encoding, force=True):  # This process has encoded it.

@@ -71,6 +71,11 @@ def is_reply_queue(queue: str) -> bool:
     return _UUID.fullmatch(queue) is not None
 
 
+def is_for_commands(exchange: str) -> bool:
+    """Whether Celery's remote control sends its commands there."""
+    return exchange.endswith(".pidbox") and not exchange.startswith("reply.")
+
+
 def _path(*parts: str) -> str:
     return "/".join(quote(part, safe="@#*") for part in parts)
 
