@@ -7,7 +7,7 @@ than writes, and some calls make several requests. Such calls wait here for the 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from heapq import heappop, heappush
 from itertools import count
 from typing import Any, Final
@@ -15,6 +15,7 @@ from typing import Any, Final
 import trio
 
 from quorate.primitives.handles.holding import Held
+from quorate.primitives.types.map.handle import _ANY
 from quorate.primitives.wire.together import split_name
 
 READ: Final = "read"
@@ -38,7 +39,7 @@ _METHODS: Final = {
 _KINDS: Final = {name: kind for kind, names in _METHODS.items() for name in names.split()}
 _BEGINS_AS: Final = {WAIT: WRITE, LOOK: READ}
 _LONGER: Final = {
-    "etcd": {"put", "put_if_absent", "remove", "replace"}, "list": {"remove"}, "multimap": {"get"},
+    "etcd": {"put", "put_if_absent", "remove", "replace"}, "list": {"remove"}, "multimap": {"get", "remove"},
     "sorted_map": {"append"}, "sorted_set": {"append"}, "tree": {"put", "remove"},
 }
 """By type: methods with such names that make several requests there."""
@@ -59,13 +60,15 @@ class Turn:
         """A release must be sent even if its caller gives up, so the calls of a grant never wait here."""
 
 
-def turn_of(method: Any, kind: str | None = None) -> Turn | None:
+def turn_of(method: Any, kind: str | None = None, options: Mapping[str, Any] | None = None) -> Turn | None:
     """The turn for a call of a bound method; None if that concerns no single primitive."""
     owner = getattr(method, "__self__", None)
     if not hasattr(type(owner), "_ref"):
         return None
     if kind is None:
         is_longer = method.__name__ in _LONGER.get(getattr(type(owner), "NAME", ""), ())
+        if options and method.__name__ == "remove":  # It may have to read the value, and try its stored form.
+            is_longer = is_longer or options.get("value", _ANY) is not _ANY
         kind = ALONE if is_longer else _KINDS.get(method.__name__, ALONE)
     return Turn(owner, kind)
 

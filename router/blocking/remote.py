@@ -81,7 +81,7 @@ class Remote:
     def _call(self, timeout: float | None, name: str, /, *arguments: Any, **options: Any) -> Any:
         """Calls an async method."""
         method = getattr(self._find(), name)
-        call = Call(method, arguments, options, timeout=timeout, turn=turn_of(method))
+        call = Call(method, arguments, options, timeout=timeout, turn=turn_of(method, options=options))
         return self._connection.submit(call) if self._is_submitting else self._connection.wait(call)
 
     def _perform(self, name: str, /, *arguments: Any, **options: Any) -> Any:

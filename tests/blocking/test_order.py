@@ -82,6 +82,18 @@ def test_a_transaction_keeps_its_place_among_the_calls_of_its_primitives(client)
     assert results(futures) == list(range(1, 20, 2))
 
 
+def test_a_removal_that_has_to_find_the_stored_form_keeps_its_place(client):
+    entries, several = client.map("other forms"), client.multimap("other forms too", type=dict[str, int])
+    stored, equal = {"b": 1, "a": 2}, {"a": 2, "b": 1}
+    entries.put("k", stored)
+    client.multimap("other forms too").put("k", stored)
+    assert results([
+        client.submit(entries.remove, "k", value=equal), client.submit(entries.put, "k", 1),
+        client.submit(several.remove, "k", equal), client.submit(several.put, "k", equal),
+    ])[::2] == [True, True]
+    assert entries.get("k") == 1 and list(several.get("k")) == [equal]
+
+
 def test_a_call_that_waits_for_others_holds_up_no_later_one(client):
     queue = client.queue("waits in order")
     taking = client.submit(queue.take)
