@@ -12,6 +12,7 @@ import re
 import secrets
 from collections.abc import AsyncIterator, Generator, Iterator
 from typing import TYPE_CHECKING, Any, Final
+from unittest import TestCase
 
 import pytest
 
@@ -86,6 +87,8 @@ def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, 
 def _client_fixture(item: pytest.Item) -> str:
     """The fixture with a client for the event loop that runs ``item``."""
     if not inspect.iscoroutinefunction(getattr(item, "function", None)):
+        return "_quorate_blocking_client"
+    if isinstance(getattr(item, "instance", None), TestCase):  # Only its plain fixtures can ask for one.
         return "_quorate_blocking_client"
     marker = item.get_closest_marker("asyncio")
     if marker is None:

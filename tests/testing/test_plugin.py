@@ -31,6 +31,19 @@ SYNCHRONOUS = """
             assert program.counter("calls").increment() == 1
         assert quorate_client.counter("calls").get() == 1
 """
+UNITTEST = """
+    import unittest
+
+    import pytest
+
+    class Test(unittest.IsolatedAsyncioTestCase):
+        @pytest.fixture(autouse=True)
+        def count(self, quorate_client):
+            self.calls = quorate_client.counter("calls").increment()
+
+        async def test_a_plain_fixture_gets_the_blocking_client(self):
+            assert self.calls == 1
+"""
 ASYNCHRONOUS = """
     from collections.abc import AsyncIterator
 
@@ -90,13 +103,14 @@ def asynchronous(mark: str, fixture: str = "pytest.fixture", more: str = "") -> 
 
 def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
     (tmp_path / "test_threads.py").write_text(textwrap.dedent(SYNCHRONOUS))
+    (tmp_path / "test_unittest.py").write_text(textwrap.dedent(UNITTEST))
     (tmp_path / "test_trio.py").write_text(asynchronous("@pytest.mark.trio"))
     (tmp_path / "test_anyio.py").write_text(asynchronous("@pytest.mark.anyio"))  # Under both event loops.
     for name, arguments in (("each", ""), ("shared", "(loop_scope='module')")):
         (tmp_path / f"test_{name}_loop.py").write_text(asynchronous(
             f"@pytest.mark.asyncio{arguments}", f"pytest_asyncio.fixture{arguments}", "import pytest_asyncio"
         ))
-    assert "12 passed" in run(tmp_path)
+    assert "13 passed" in run(tmp_path)
 
 
 @pytest.mark.long("scenarios")
