@@ -200,7 +200,7 @@ def everything(kind: type) -> Iterator[Member]:
         text = inspect.getdoc(member) or ""
         if isinstance(member, property):
             yield Member(name, member, name, text, is_method=False)
-        elif inspect.isfunction(member):
+        elif inspect.isfunction(member) and member.__module__ != "collections.abc":
             declaration = call(name, member)
             for parameter, argument in classes.items():
                 declaration = re.sub(rf"\b{parameter}\b", argument, declaration)

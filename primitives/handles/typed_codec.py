@@ -201,15 +201,15 @@ def _names_pydantic(kind: Any) -> bool:
 def _validator(kind: Any) -> Callable[[Any], Any]:
     # Even a strict model has to accept a text for a UUID, and a list for a set.
     names = {"by_alias": True, "by_name": True} if _reads_names() else {}
-    return partial(sys.modules["pydantic"].TypeAdapter(kind).validate_python, strict=False, **names)
+    return partial(_adapter(kind).validate_python, strict=False, **names)
+
+
+def _adapter(kind: Any) -> Any:
+    return sys.modules["pydantic"].TypeAdapter(kind)
 
 
 _shared_validator: Final = lru_cache(maxsize=256)(_validator)
-
-
-@lru_cache(maxsize=256)
-def _shared_adapter(kind: Any) -> Any:
-    return sys.modules["pydantic"].TypeAdapter(kind)
+_shared_adapter: Final = lru_cache(maxsize=256)(_adapter)
 
 
 def _reads_names() -> bool:

@@ -11,7 +11,7 @@ from typing import Any, Final, Self
 import trio
 
 from quorate.primitives.errors import ClientClosed, QuorateError
-from quorate.primitives.handles.callers import GIVE_UP
+from quorate.primitives.handles.callers import GIVE_UP, would_wait
 from quorate.primitives.handles.holding import Held, Interrupted
 from quorate.router.blocking.connection import CLOSED, Connection
 from quorate.router.client.deliveries import DELIVERY, Delivery
@@ -269,8 +269,8 @@ class Feed:
         self._waiting += 1
         try:
             while self.next == self._last and self.end is None:
-                if self._is_idle and (give_up := GIVE_UP.get()) is not None:
-                    give_up()
+                if self._is_idle:
+                    would_wait()
                 self._wanted.set()  # Again for each item that another thread was quicker to take.
                 await self._arrived.wait()
         finally:

@@ -26,7 +26,7 @@ def _copied(given: Any) -> Any:
     kind = type(given)
     if kind in _PLAIN or kind is object:  # The latter is a marker, which must stay itself.
         return given
-    if kind is dict:  # Five times as fast as deepcopy.
+    if kind is dict:  # deepcopy is slow for the usual values.
         return {key: _copied(value) for key, value in given.items()}
     if kind is list or kind is tuple:
         return kind([_copied(one) for one in given])
