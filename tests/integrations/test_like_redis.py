@@ -185,7 +185,7 @@ def test_sending_fails_in_an_outage_and_works_after_it(system: Any) -> None:
 
 @only_quorate
 def test_remote_control_fails_in_an_outage(system: Any) -> None:
-    control = system.app(broker_connection_timeout=1).control
+    control = system.app(broker_connection_timeout=4).control
     commands = [control.enable_events, lambda: control.revoke("some id"), lambda: control.ping(timeout=0.1)]
     for command in commands:
         command()
