@@ -2,8 +2,9 @@
 
 - ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement calls
 - ``cancelling.py``: cancels a task through private attributes of trio and anyio
+- ``interrupting.py``: notices what a signal's handler has cut short
 - ``exiting.py``: runs a function after all ``atexit`` handlers
-- ``checks.py``: tries the first two out before they are used, since a lost lock must never go unnoticed
+- ``checks.py``: tries the first three out before they are used, since a lost lock must never go unnoticed
 
 None of it is compiled. ``make test-long PART=pythons`` runs the client on each Python that is installed.
 """

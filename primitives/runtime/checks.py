@@ -13,7 +13,7 @@ from typing import Any
 import anyio
 
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.runtime import cancelling, frames
+from quorate.primitives.runtime import cancelling, frames, interrupting
 
 
 class UnsupportedRuntime(QuorateError):
@@ -24,6 +24,7 @@ class UnsupportedRuntime(QuorateError):
 def check_frames() -> None:
     """Raises UnsupportedRuntime unless the stack tells what ``frames.py`` reads from it."""
     _check(_frames_are_understood, "tell which block a `with` statement leaves", ())
+    _check(_ends_are_noticed, "tell when a `with` statement ends", ())
 
 
 def check_cancelling() -> None:
@@ -111,6 +112,22 @@ def _frames_are_understood() -> bool:
     enters, leaves, calls = (True, False), (False, True), (False, False)
     expected = [enters, calls, leaves, enters, calls, leaves, enters, leaves]
     return waits and yields and witness.seen == expected and frames.callbacks_of(ExitStack()) is not None
+
+
+def _ends_are_noticed() -> bool:
+    seen: list[str] = []
+
+    class Manager:
+        def __enter__(self) -> None:
+            interrupting.after_statement(self, sys._getframe(1), lambda: seen.append("ended"))
+
+        @interrupting.watched_exit
+        def __exit__(self, *_: object) -> None:
+            seen.append("left")
+
+    with Manager():
+        seen.append("inside")
+    return seen == ["inside", "left", "ended"]
 
 
 def _trio_is_cancelled(trio: Any) -> bool:

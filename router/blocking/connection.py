@@ -28,8 +28,9 @@ from quorate.primitives.handles.callers import CALLER, GIVE_UP
 from quorate.primitives.handles.handle import Handle, together
 from quorate.primitives.handles.holding import RELEASE_SECONDS, Held
 from quorate.primitives.runtime.exiting import after_exit_handlers
+from quorate.primitives.runtime.interrupting import holds_up
 from quorate.router.blocking.order import ALONE, WRITE, Order, Turn
-from quorate.router.blocking.waits import SteadyClock, reached, steady_seconds
+from quorate.router.blocking.waits import CHECK_SECONDS, Flag, SteadyClock, reached, steady_seconds
 from quorate.router.client.client import Client
 from quorate.router.client.deliveries import DELIVERY, Delivery
 from quorate.router.client.driver import leave_to_parent
@@ -59,6 +60,10 @@ _LAST: Final = -100
 _OWN_THREAD: Final = (
     "a blocking call on the client's own thread would wait for itself: callbacks must hand it to another"
     " thread, or use client.submit and add_done_callback"
+)
+_IN_FUTURE: Final = (
+    "this call has interrupted its thread inside a future, for which the client's thread waits: let the"
+    " signal's handler or the finalizer only set a flag, or use client.submit without waiting"
 )
 _BY_THE_END: Final = (Unavailable, OutcomeUnknown, SessionLost)
 """Errors of calls that wait while the client ends."""
@@ -295,9 +300,11 @@ class Connection:
         """Does nothing yet. ``namespace`` is that of the client."""
         self._attach: Final = attach
         self.opening: Final = Opening(self, namespace)
-        self._starting: Final = threading.Lock()
-        self._started: Final = threading.Event()
-        self._thread: threading.Thread | None = None
+        self._first: Final[list[threading.Thread | None]] = []
+        """The threads that were started, and None for each ``close``. The first one counts. A lock would
+        deadlock with a signal's handler that uses the client."""
+        self._started: Final = Flag()
+        self._ended: Final = Flag()
         self._client: Client | None = None
         self._token: trio.lowlevel.TrioToken | None = None
         self._stopping: trio.Event | None = None
@@ -336,22 +343,27 @@ class Connection:
             raise self._closed()
         return self._client
 
+    @property
+    def _thread(self) -> threading.Thread | None:
+        return self._first[0] if self._first else None
+
     def _start(self) -> None:
-        with self._starting:
-            if self.is_closed:
-                raise self._closed()
-            if self._thread is None:
-                _check_threads()
-                thread = threading.Thread(target=self._run, name="quorate client", daemon=True)
-                thread.start()
-                self._thread = thread
-                _end_with_worker_process()
+        if self.is_closed:
+            raise self._closed()
+        if not self._first:
+            _check_threads()
+            thread = threading.Thread(target=self._run, name="quorate client", daemon=True)
+            thread.start()
         self._started.wait()
 
     def _run(self) -> None:
+        self._first.append(threading.current_thread())
+        if not self.is_own_thread:
+            return
         _running.add(self)
         this_thread.is_waited_for = True
         try:
+            _end_with_worker_process()
             trio.run(self._main, clock=SteadyClock())
         except BaseException as error:
             self._crash = error
@@ -359,6 +371,7 @@ class Connection:
         finally:
             self.is_closed = True
             self._started.set()
+            self._ended.set()
             _running.discard(self)
 
     async def _main(self) -> None:
@@ -381,6 +394,7 @@ class Connection:
                 self.tasks = None
             # Leaving the client's block gave an outcome to every call that waited for the cluster.
             tasks.cancel_scope.cancel()
+        self._ended.set()  # trio's own end takes a lock, which a caller of `post` may hold.
 
     async def _finish_writes(self) -> None:
         """Nobody may look at the futures of writes that closing ends, so it counts them for the log."""
@@ -451,14 +465,18 @@ class Connection:
 
     def close(self) -> None:
         """Ends the session, and waits until everything that it held is released, two seconds at most."""
-        with self._starting:
-            self.is_closed = True
-        if self._thread is not None:
-            self._forbid_own_thread()
-            self._started.wait()
-            self.stop()
-            self._thread.join()
-            self._report_unfinished()
+        self.is_closed = True
+        self._first.append(None)
+        if self._thread is None:
+            self._started.set()  # For a first call that came too late.
+            return
+        self._forbid_own_thread()
+        self._started.wait()
+        self.stop()
+        while not self._ended.wait(CHECK_SECONDS):
+            if self._is_held_up():  # The session ends when the interrupted code goes on.
+                return
+        self.join(BUSY_SECONDS)
 
     def stop_at_exit(self) -> None:
         """Like :meth:`stop`, when the interpreter exits. Daemon threads that wait for a call keep waiting: an
@@ -487,9 +505,17 @@ class Connection:
         KeyboardInterrupt, is withdrawn first. That may take a second.
         """
         self._forbid_own_thread()
+
+        def is_finished(seconds: float) -> bool:
+            if call.is_finished(seconds):
+                return True
+            if self._is_held_up():
+                raise RuntimeError(_IN_FUTURE)
+            return False
+
         try:
             self._submit(call)
-            if not reached(call.is_finished, call.limit):
+            if not reached(is_finished, call.limit):
                 self.post(call.scope.cancel)
                 if not reached(call.is_finished, BUSY_SECONDS):
                     raise TimeoutError(f"{call} took too long: the client's thread is busy")
@@ -672,6 +698,9 @@ class Connection:
     def is_own_thread(self) -> bool:
         """Whether the caller runs in the connection's thread, where it cannot wait for a call."""
         return threading.current_thread() is self._thread
+
+    def _is_held_up(self) -> bool:
+        return self._thread is not None and holds_up(self._thread)
 
     def _forbid_own_thread(self) -> None:
         if self.is_own_thread:

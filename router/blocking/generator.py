@@ -36,7 +36,7 @@ HEAD: Final = f'''\
 from __future__ import annotations
 '''
 TAIL: Final = 'publish(*(globals()[name] for name in __all__), module="quorate.blocking")\n'
-_HIDDEN: Final = {"ClientBase", "Openers", "Remote", "Transacting", "TypedOpeners"}
+_HIDDEN: Final = {"ClientBase", "Openers", "Remote", "Transacting", "TypedOpeners", "_Managing"}
 ITERATORS: Final = ("AsyncIterator", "AsyncGenerator", "AsyncIterable")
 BLOCKS: Final = ("AbstractAsyncContextManager", "AsyncContextManager")
 CALLS: Final = ("Awaitable", "Coroutine")

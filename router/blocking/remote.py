@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import threading
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
 from copy import copy
-from types import TracebackType
+from functools import partial
+from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, ParamSpec, Self, TypeVar, overload
 from weakref import finalize
 
@@ -22,6 +24,8 @@ from quorate.primitives.handles.handle import LeaseState
 from quorate.primitives.handles.steps import Step, to_step
 from quorate.primitives.handles.values import V
 from quorate.primitives.handles.watch import Event
+from quorate.primitives.runtime.checks import check_frames
+from quorate.primitives.runtime.interrupting import after_statement, watched_exit
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
 from quorate.router.blocking.connection import Call, Connection, Opening, Sessions, check_timeout
@@ -211,7 +215,47 @@ class _Here(Opening):
 # --- Locks and leaderships ----------------------------------------------------------------------------
 
 
-class Held(Remote):
+class _Managing(Remote):
+    """Has a ``with`` block, which is left even if a signal's handler cuts ``__exit__`` short."""
+
+    _block: Block | None = None
+    _unwatch: Callable[[], object] | None = None
+
+    def _watch(self, manager: Remote, frame: FrameType, forget: Callable[[], object] = lambda: None) -> None:
+        """``frame`` enters ``manager``. ``forget`` is what else its ``__exit__`` would have done."""
+
+        def abandon() -> None:
+            forget()
+            if self._connection.process == os.getpid():
+                with suppress(ClientClosed):  # Closing has released it.
+                    self._connection.submit(Call(self._abandon))
+
+        check_frames()
+        self._unwatch = after_statement(manager, frame, abandon)
+
+    async def _abandon(self) -> None:
+        if self._block is not None:
+            self._block.leave_soon(holding.Interrupted)
+
+    def _leave(self, raised: type[BaseException] | None) -> None:
+        block, connection = self._block, self._connection
+        if block is None:
+            return
+        if connection.is_own_thread:  # The garbage collector closes a generator in any thread.
+            connection.post(block.leave_soon, raised)
+        elif self._sessions.connection is connection:
+            try:
+                connection.wait(Call(block.leave, (raised,)))
+            except BaseException:
+                connection.post(block.leave_soon, raised)  # A handler may have raised before the call.
+                raise
+        elif raised is None:
+            raise connection.elsewhere()
+        if self._unwatch is not None:
+            self._unwatch()
+
+
+class Held(_Managing):
     """A lock or leadership, held until it is released or its lease is lost.
 
     ``with held:`` runs a block and then releases. Nothing interrupts the block if the lease is lost. So a
@@ -289,36 +333,25 @@ class Held(Remote):
                 await self._block.enter()
         return self._block
 
+    async def _abandon(self) -> None:
+        (await self._guard()).leave_soon(holding.Interrupted)
+
     def __enter__(self) -> Self:
         """Begins the block. Returns itself."""
-        inner = self._find()
         if self._was_entered:
-            raise RuntimeError(f"{inner.WHAT} that was granted is for one block")
+            raise RuntimeError(f"{self._inner.WHAT} that was granted is for one block")
+        self._watch(self, sys._getframe(1))
+        self._find()
         self._was_entered = True
         self._connection.wait(Call(self._guard))
         return self
 
+    @watched_exit
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
-        if self._block is not None:
-            _leave(self._sessions, self._connection, self._block, kind)
-
-
-def _leave(
-    sessions: Sessions, connection: Connection, block: Block, raised: type[BaseException] | None
-) -> None:
-    if connection.is_own_thread:  # The garbage collector closes a generator in any thread.
-        connection.post(block.leave_soon, raised)
-    elif sessions.connection is connection:
-        try:
-            connection.wait(Call(block.leave, (raised,)))
-        except BaseException:
-            connection.post(block.leave_soon, raised)  # A signal's handler may have raised before the call.
-            raise
-    elif raised is None:
-        raise connection.elsewhere()
+        self._leave(kind)
 
 
 def _is_over(grant: Held) -> bool:
@@ -358,12 +391,14 @@ class Acquirer(Remote, Generic[H]):
                 await block.enter()
             return block
 
-        entry: Entry[H] = Entry(sys._getframe(1), threading.current_thread())
+        frame = sys._getframe(1)
+        entry: Entry[H] = Entry(frame, threading.current_thread())
 
         def entered(block: Block) -> H:
             held = block.value
             grant: H = _KINDS[type(held).__name__](self._sessions, None, held, block)
             self._blocks.add(entry, grant)
+            grant._watch(self, frame, partial(self._blocks.discard, entry))
             return grant
 
         try:
@@ -373,11 +408,12 @@ class Acquirer(Remote, Generic[H]):
             self._blocks.discard(entry)  # Otherwise an outer block would leave this one instead of its own.
             raise
 
+    @watched_exit
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Releases the lock. Raises SessionLost if it was lost, unless the block raised another error."""
-        self._blocks.leave(sys._getframe(1), threading.current_thread()).__exit__(kind, error, trace)
+        self._blocks.leave(sys._getframe(1), threading.current_thread())._leave(kind)
 
     if not TYPE_CHECKING:  # Type checkers find this mistake themselves.
 
@@ -385,16 +421,16 @@ class Acquirer(Remote, Generic[H]):
             raise holding.missing_from_lock(self, name)
 
 
-class Entering(Remote, Generic[T]):
+class Entering(_Managing, Generic[T]):
     """Something for a ``with`` block."""
 
     _timeout: float | None = None
     _what: Callable[..., Any] | None = None
-    _block: Block | None = None
 
     def __enter__(self) -> T:
         """Waits until the block may begin."""
         block = Block(self._connection, self._find())
+        self._watch(self, sys._getframe(1))
         value: T = self._connection.wait(
             Call(block.enter, what=self._what, made=self._entered, timeout=self._timeout)
         )
@@ -410,13 +446,13 @@ class Entering(Remote, Generic[T]):
             return value
         return kind(self._sessions, None, value, block) if issubclass(kind, Held) else self._adopt(value)
 
+    @watched_exit
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         """Ends the block, and what was held for it. Raises the reason if that ended before, unless the block
         raised another error."""
-        if self._block is not None:
-            _leave(self._sessions, self._connection, self._block, kind)
+        self._leave(kind)
 
 
 # --- Iterators and watches ----------------------------------------------------------------------------

@@ -6,6 +6,7 @@ import math
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final
 
 import trio
@@ -39,6 +40,29 @@ class SteadyClock(trio.abc.Clock):
 
     def deadline_to_sleep_time(self, deadline: float) -> float:
         return deadline - steady_seconds()
+
+
+class Flag:
+    """Like ``threading.Event``, but no thread ever holds a lock of it. So a signal's handler can wait for it
+    while the interrupted code does."""
+
+    def __init__(self) -> None:
+        self._is_set = False
+        self._waiters: Final[list[threading.Lock]] = []
+
+    def set(self) -> None:
+        """Ends all waits."""
+        self._is_set = True
+        with suppress(IndexError):  # Other threads may empty the list, too.
+            while True:
+                self._waiters.pop().release()
+
+    def wait(self, seconds: float = -1) -> bool:
+        """Returns whether it is set, after ``seconds`` at most."""
+        waiter = threading.Lock()
+        waiter.acquire()
+        self._waiters.append(waiter)
+        return self._is_set or waiter.acquire(timeout=seconds)
 
 
 def reached(wait: Callable[[float], bool], seconds: float | None) -> bool:

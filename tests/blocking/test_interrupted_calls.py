@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import signal
+import sys
+import threading
 from collections.abc import Callable, Iterator
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, wait
 from contextlib import contextmanager
 from typing import Any
 
@@ -15,6 +17,7 @@ import quorate.blocking
 from quorate.blocking import Client
 from quorate.router.blocking.blocks import Feed
 from quorate.router.blocking.connection import Call, Connection
+from quorate.router.blocking.waits import Flag
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S
 
@@ -195,3 +198,86 @@ def test_a_worker_that_is_stopped_in_a_task_has_not_failed(
     with pytest.raises(Stopped), jobs.take(timeout=GUARD_S):
         raise Stopped
     assert jobs.stats().dead == 1
+
+
+BLOCKS: dict[str, Callable[[Client], Any]] = {
+    "lock": lambda client: client.lock("one lock"),
+    "permit": lambda client: client.semaphore("one permit", permits=1).acquire(),
+    "task": lambda client: client.work_queue("one task").take(),
+    "term": lambda client: client.election("one term").campaign(),
+}
+
+
+@contextmanager
+def stopped_at(name: str) -> Iterator[None]:
+    """Raises before the first line of the client's next function of this name, as a handler can."""
+
+    def trace(frame: Any, *_: object) -> None:
+        if frame.f_code.co_name == name and frame.f_globals["__name__"].startswith("quorate."):
+            raise Stopped
+
+    former = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        yield
+    finally:
+        sys.settrace(former)
+
+
+@pytest.mark.parametrize("place", ["__exit__", "_leave"])
+@pytest.mark.parametrize("kind", BLOCKS, indirect=True)
+def test_a_block_whose_exit_is_cut_short_releases(client, node, kind, place):
+    with pytest.raises(Stopped) as kept, stopped_at(place), BLOCKS[kind](client):
+        pass
+    assert_is_there(node.url, kind)
+    assert kept.tb is not None  # Nothing depends on the end of the traceback's frames.
+
+
+def test_a_block_that_is_entered_by_a_call_does_not_end_with_its_exit_method(client):
+    lock = client.lock("entered by a call")
+    leave = lock.__exit__
+    grant = lock.__enter__()
+    del leave
+    assert client.lock("entered by a call").holder() is not None and grant.state == "connected"
+    lock.__exit__(None, None, None)
+    assert lock.holder() is None
+
+
+@pytest.mark.parametrize(("owner", "name"), [(threading.Thread, "start"), (Flag, "wait")])
+def test_a_handler_uses_and_closes_a_client_that_is_starting(client, monkeypatch, owner, name):
+    counter, method, seen = client.counter(f"counted in {name}"), getattr(owner, name), []
+
+    def signalling(*arguments):
+        monkeypatch.setattr(owner, name, method)
+        signal.raise_signal(signal.SIGUSR1)
+        return method(*arguments)
+
+    def handler():
+        seen.append(counter.increment())
+        client.close()
+
+    monkeypatch.setattr(owner, name, signalling)
+    with handling(handler), pytest.raises(quorate.ClientClosed):
+        counter.increment()
+    assert seen == [1]
+
+
+def test_a_handler_that_has_interrupted_a_future_gets_an_error_and_can_close(client):
+    queue = client.queue("interrupted future")
+    future = client.submit(queue.take)
+
+    def handler():
+        with pytest.raises(RuntimeError, match="inside a future"):
+            queue.offer(1)
+            queue.size()
+        client.close()
+
+    class Signalling(list):
+        def append(self, waiter):  # `wait` calls it while it holds the future's lock.
+            signal.raise_signal(signal.SIGUSR1)
+            super().append(waiter)
+
+    future._waiters = Signalling()
+    with handling(handler):
+        assert wait([future], GUARD_S).done
+    assert future.result() == 1

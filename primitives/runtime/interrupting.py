@@ -1,0 +1,89 @@
+"""Copes with signal handlers, which Python runs in the middle of other code.
+
+A handler can raise before the first line of ``__exit__``, so no ``try`` there can protect the release. But a
+``with`` statement looks ``__exit__`` up before it enters, and drops it when it ends, however it ends. A
+finalizer of that object notices the end.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import Future
+from functools import partial
+from traceback import walk_stack
+from types import FrameType
+from typing import Any, Final, TypeVar, cast
+from weakref import ReferenceType, finalize, ref
+
+from quorate.primitives.runtime.frames import is_entering
+
+F = TypeVar("F", bound=Callable[..., Any])
+
+_FUTURES: Final = Future.__module__
+_STUCK_SECONDS: Final = 0.5
+
+
+class _Thread(threading.local):
+    looked_up: tuple[ReferenceType[partial[Any]], int] | None = None
+    """The last ``__exit__`` that this thread has looked up, and the id of the frame that did."""
+
+
+_thread: Final = _Thread()
+
+
+class _Exit:
+    def __init__(self, function: Callable[..., Any]) -> None:
+        self._function: Final = function
+
+    def __get__(self, instance: object, owner: object = None) -> Any:
+        if instance is None:
+            return self._function
+        bound = partial(self._function, instance)  # Python would drop a bound method before it calls it.
+        _thread.looked_up = ref(bound), id(sys._getframe(1))
+        return bound
+
+
+def watched_exit(function: F) -> F:
+    """Decorates ``__exit__``, for :func:`after_statement`."""
+    return cast(F, _Exit(function))
+
+
+def after_statement(
+    manager: object, frame: FrameType, callback: Callable[[], object]
+) -> Callable[[], object]:
+    """Calls ``callback`` when the statement ends with which ``frame`` enters ``manager``, if it is one. The
+    returned function takes that back."""
+    looked_up, _thread.looked_up = _thread.looked_up, None
+    bound = None if looked_up is None or looked_up[1] != id(frame) else looked_up[0]()
+    if bound is None or bound.args[0] is not manager or not is_entering(frame):
+        return lambda: None
+    finalizer = finalize(bound, callback)
+    finalizer.atexit = False
+    return finalizer.detach
+
+
+def holds_up(thread: threading.Thread) -> bool:
+    """Whether the calling thread was interrupted inside a future, and ``thread`` is stuck in one. The locks
+    of futures are not public, so this looks at both stacks."""
+    own = next((frame for frame, _ in walk_stack(sys._getframe()) if _module(frame) == _FUTURES), None)
+    if own is None or own.f_code.co_name == "_invoke_callbacks":  # Callbacks run without the locks.
+        return False
+    other = _inside_future(thread)
+    if other is None:
+        return False
+    time.sleep(_STUCK_SECONDS)
+    return _inside_future(thread) is other
+
+
+def _inside_future(thread: threading.Thread) -> FrameType | None:
+    frame = sys._current_frames().get(thread.ident or 0)
+    while frame is not None and _module(frame) == "threading":
+        frame = frame.f_back
+    return frame if frame is not None and _module(frame) == _FUTURES else None
+
+
+def _module(frame: FrameType) -> object:
+    return frame.f_globals.get("__name__")
