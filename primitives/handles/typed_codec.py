@@ -18,6 +18,7 @@ import sys
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from copy import copy
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
 from enum import Enum
@@ -338,6 +339,20 @@ def _fields(value: Any) -> dict[str, Any] | None:
     if _is_model(value):
         found |= (value.__pydantic_extra__ or {}) | (value.__pydantic_private__ or {})
     return found
+
+
+def with_fields(value: Any, change: Callable[[Any], Any]) -> Any:
+    """Returns a copy of a record, with ``change`` applied to each field. None if the value is no record."""
+    kind: Any = type(value)
+    names = _field_names(kind)
+    if names is None:
+        return None
+    twin = copy(value)
+    assign = msgspec.structs.force_setattr if isinstance(value, msgspec.Struct) else object.__setattr__
+    for name in names:
+        if hasattr(value, name):
+            assign(twin, name, change(getattr(value, name)))  # Frozen records allow no other way.
+    return twin
 
 
 @lru_cache(maxsize=1024)

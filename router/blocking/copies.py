@@ -1,12 +1,14 @@
-"""Copies the arguments of a submitted call, which the client's thread encodes only later."""
+"""Copies the arguments that the client's thread encodes only after the program has gone on."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Mapping
 from copy import Error, deepcopy
+from inspect import isroutine
 from typing import Any, Final
 
 from quorate.primitives.handles.handle import ReadLevel, Taking
+from quorate.primitives.handles.steps import Step
 from quorate.primitives.wire.position import Position
 
 _PLAIN: Final = frozenset((str, bytes, int, float, bool, type(None)))
@@ -14,11 +16,11 @@ _KEPT: Final = (Iterator, Position, ReadLevel, Taking)
 
 
 def as_it_is_now(given: Any) -> Any:
-    """Returns a copy that later changes of ``given`` do not reach. What cannot be copied is no value, and
-    stays for the call to use or to refuse."""
+    """Returns a copy that later changes of ``given`` do not reach. What is no value stays, for the call to
+    use or to refuse."""
     try:
         return _copied(given)
-    except (Error, RecursionError, TypeError):
+    except RecursionError:  # It is nested too deeply to be stored.
         return given
 
 
@@ -32,4 +34,24 @@ def _copied(given: Any) -> Any:
         return kind([_copied(one) for one in given])
     if kind is memoryview:
         return memoryview(given.tobytes())
-    return given if callable(given) or isinstance(given, _KEPT) else deepcopy(given)
+    if kind is Step:
+        return Step(given.owner, given.method, _copied(given.arguments), _copied(dict(given.options)))
+    if isroutine(given) or isinstance(given, _KEPT):
+        return given
+    try:
+        return deepcopy(given)
+    except (Error, TypeError):
+        return _copied_by_parts(given)
+
+
+def _copied_by_parts(given: Any) -> Any:
+    """For a view of a dict, or a record that has a lock or a connection besides its fields."""
+    from quorate.primitives.handles.typed_codec import with_fields  # It loads msgspec.
+
+    if (record := with_fields(given, _copied)) is not None:
+        return record
+    if isinstance(given, Mapping):
+        return {key: _copied(value) for key, value in given.items()}
+    if isinstance(given, Collection):
+        return [_copied(one) for one in given]
+    return given

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
 from copy import copy
@@ -113,7 +113,7 @@ class Remote:
         since the async method may refuse them as a single thing."""
         if isinstance(given, str | bytes | bytearray | tuple) or not isinstance(given, Iterable):
             return given
-        if self._is_submitting and not isinstance(given, Mapping | list):  # It may yield one object again.
+        if not isinstance(given, Collection):  # It may yield one object again, after a change.
             return [as_it_is_now(one) for one in given]
         return dict(given) if isinstance(given, Mapping) else list(given)
 
@@ -728,11 +728,12 @@ class ClientBase(Remote):
             raise TypeError(f"submit takes a method of this client, such as jobs.take, not {method!r}")
         submitting = copy(owner)
         submitting._is_submitting, submitting._original = True, owner
-        kept = "" if method.__name__ == "compute" else "default"  # It is only returned, and must stay itself.
-        names = function.__code__.co_varnames[1:]
-        place = names.index(kept) if kept in names else None
-        copies = [one if at == place else as_it_is_now(one) for at, one in enumerate(args)]
-        options = {name: one if name == kept else as_it_is_now(one) for name, one in kwargs.items()}
+        # These are only called or returned, and must stay themselves.
+        kept = {"function"} if method.__name__ == "compute" else {"callback", "default"}
+        names = function.__code__.co_varnames[1 : function.__code__.co_argcount]
+        places = {at for at, name in enumerate(names) if name in kept}
+        copies = [one if at in places else as_it_is_now(one) for at, one in enumerate(args)]
+        options = {name: one if name in kept else as_it_is_now(one) for name, one in kwargs.items()}
         future = function(submitting, *copies, **options)
         if not isinstance(future, Future):
             raise TypeError(f"{method.__name__} does not return after one wait: call it directly")

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import random
+import threading
 from concurrent.futures import wait
 from dataclasses import dataclass
+from types import MappingProxyType
 
 import pytest
 
@@ -135,6 +137,33 @@ def test_objects_are_copied_and_what_is_no_value_is_left_to_the_call():
     endless.append(endless)
     assert as_it_is_now(user) == user and as_it_is_now(user).names is not user.names
     assert as_it_is_now(endless) is endless
+
+
+@dataclass(frozen=True)
+class Guarded:
+    numbers: list[int]
+
+    def __post_init__(self):
+        object.__setattr__(self, "guard", threading.Lock())
+
+    def __call__(self):
+        return self.numbers
+
+
+def test_what_deepcopy_refuses_is_taken_at_the_call_too():
+    source = {"k": [1]}
+    record, step = Guarded(source["k"]), quorate.step(source.update, source.values(), more=source)
+    copies = as_it_is_now([record, MappingProxyType(source), source.values(), step])
+    source["k"].append(2)
+    assert copies[:3] == [Guarded([1]), {"k": [1]}, [[1]]]
+    assert (copies[3].arguments, copies[3].options) == (([[1]],), {"more": {"k": [1]}})
+
+
+def test_a_generator_may_yield_one_object_again(client):
+    queue, reused = client.queue("yielded again"), {}
+    queue.offer_many(reused for reused["n"] in range(3))
+    client.transact((queue.offer_many, (reused for reused["n"] in range(3, 5))))
+    assert list(queue.elements()) == [{"n": number} for number in range(5)]
 
 
 def test_calls_that_wait_in_one_slot_leave_room_for_other_things_there(client):
