@@ -175,6 +175,11 @@ class _LooseScope:
                 due = anyio.current_time()
             await anyio.sleep(pause)
             pause = min(2 * pause, _PAUSE_SECONDS_MAX)
+        if self._is_open and port is not None:
+            port._warn(
+                f"{self._held!r} is lost, but nothing is cancelled, since the task that entered its block has"
+                " ended: enter it in the task that does the work, and several locks with client.locks"
+            )
 
     def _cancel_once(self) -> bool:
         """Cancels the task that is inside the block. Returns False if none will ever be."""

@@ -52,6 +52,7 @@ _TEXTS: Final = (UUID, time, timedelta)
 _EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
 """The normal form of a Decimal has an exponent only if it would need more zeros than this."""
+_OF_PYDANTIC: Final = ("annotated_types", "pydantic", "pydantic_core")
 _MISSING: Final = object()
 _UNSET: Final = msgspec.UNSET
 
@@ -164,7 +165,7 @@ def _converter(kind: Any) -> Callable[[Any], Any]:
     if not is_date and isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
         raise TypeError(
             "give a dataclass, attrs class, TypedDict, msgspec Struct, pydantic model, enum, UUID, Decimal, "
-            "date or built-in type, or a container of these"
+            "date or built-in type, or a list, tuple, set or dict of these"
         )
     binary = (bytes, bytearray)  # Otherwise msgspec would take a text for Base64.
     return partial(msgspec.convert, type=kind, str_keys=True, builtin_types=binary, dec_hook=_hook)
@@ -196,7 +197,7 @@ def _names_pydantic(kind: Any) -> bool:
     if hasattr(kind, "__get_pydantic_core_schema__") or hasattr(kind, "__pydantic_validator__"):
         return True
     package = str(getattr(kind, "__module__", "")).partition(".")[0]
-    return package in ("pydantic", "pydantic_core") or any(map(_names_pydantic, get_args(kind)))
+    return package in _OF_PYDANTIC or any(map(_names_pydantic, get_args(kind)))
 
 
 def _validator(kind: Any) -> Callable[[Any], Any]:

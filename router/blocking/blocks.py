@@ -13,7 +13,8 @@ import trio
 from quorate.primitives.errors import ClientClosed, QuorateError
 from quorate.primitives.handles.callers import GIVE_UP, would_wait
 from quorate.primitives.handles.holding import Held, Interrupted
-from quorate.router.blocking.connection import CLOSED, Connection
+from quorate.router.blocking.calls import CLOSED
+from quorate.router.blocking.connection import Connection
 from quorate.router.client.deliveries import DELIVERY, Delivery
 
 ITEMS_MAX: Final = 64

@@ -1254,7 +1254,7 @@ class Election(Handle, Generic[V]):
     def observe(self, *, timeout: float | None = None) -> Items[Leadership[V]]:
         """Yields the current leadership and then every change of it, for ``for``. ``leader`` is None
         while there is no leader. Raises what
-        watches do.
+        watches do. Unlike a watch, it ends if a wait for its next item is cancelled.
         """
         return self._iterate(timeout, "observe")
 
@@ -3422,7 +3422,9 @@ class Session(Remote):
         return self._find().state
 
     def states(self, *, timeout: float | None = None) -> Items[str]:
-        """Yields the present state, and then every change until the client is closed."""
+        """Yields the present state, and then every change until the client is closed. Like any async
+        generator, it ends if a wait for its next item is cancelled.
+        """
         return self._iterate(timeout, "states")
 
     def lose(self) -> None:

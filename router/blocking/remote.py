@@ -10,6 +10,7 @@ from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, suppress
 from copy import copy
 from functools import partial
+from inspect import iscoroutinefunction
 from types import FrameType, TracebackType
 from typing import TYPE_CHECKING, Any, Final, Generic, NoReturn, ParamSpec, Self, TypeVar, overload
 from weakref import finalize
@@ -28,7 +29,8 @@ from quorate.primitives.runtime.checks import check_frames
 from quorate.primitives.runtime.interrupting import after_statement, watched_exit
 from quorate.primitives.wire.position import Position
 from quorate.router.blocking.blocks import Block, Feed
-from quorate.router.blocking.connection import Call, Connection, Opening, Sessions, check_timeout
+from quorate.router.blocking.calls import Call, check_timeout
+from quorate.router.blocking.connection import Connection, Opening, Sessions
 from quorate.router.blocking.copies import as_it_is_now
 from quorate.router.blocking.order import ALONE, READ, turn_of
 from quorate.router.blocking.waits import steady_seconds
@@ -226,12 +228,15 @@ class _Managing(Remote):
 
         def abandon() -> None:
             forget()
-            if self._connection.process == os.getpid():
-                with suppress(ClientClosed):  # Closing has released it.
-                    self._connection.submit(Call(self._abandon))
+            self._abandon_soon()
 
         check_frames()
         self._unwatch = after_statement(manager, frame, abandon)
+
+    def _abandon_soon(self) -> None:
+        if self._connection.process == os.getpid() and not self._connection.is_closed:
+            with suppress(ClientClosed):  # Closing has released it.
+                self._connection.submit(Call(self._abandon))
 
     async def _abandon(self) -> None:
         if self._block is not None:
@@ -243,6 +248,8 @@ class _Managing(Remote):
             return
         if connection.is_own_thread:  # The garbage collector closes a generator in any thread.
             connection.post(block.leave_soon, raised)
+        elif raised is GeneratorExit and connection.is_closed:  # Python closes the generator at its exit.
+            return
         elif self._sessions.connection is connection:
             try:
                 connection.wait(Call(block.leave, (raised,)))
@@ -285,6 +292,7 @@ class Held(_Managing):
         """Calls ``callback`` in a thread of its own as soon as it is lost, for example ``stop.set`` of a
         ``threading.Event``. Does not call it after a release, or when the client is closed."""
         self._find()
+        _check_callback(callback)
 
         async def attend() -> None:
             (await self._guard()).when_lost(callback)
@@ -340,10 +348,14 @@ class Held(_Managing):
         """Begins the block. Returns itself."""
         if self._was_entered:
             raise RuntimeError(f"{self._inner.WHAT} that was granted is for one block")
-        self._watch(self, sys._getframe(1))
-        self._find()
-        self._was_entered = True
-        self._connection.wait(Call(self._guard))
+        try:
+            self._watch(self, sys._getframe(1))
+            self._find()
+            self._was_entered = True
+            self._connection.wait(Call(self._guard))
+        except BaseException:
+            self._abandon_soon()
+            raise
         return self
 
     @watched_exit
@@ -352,6 +364,11 @@ class Held(_Managing):
     ) -> None:
         """Releases it. Raises SessionLost if it was lost, unless the block raised another error."""
         self._leave(kind)
+
+
+def _check_callback(callback: object) -> None:
+    if iscoroutinefunction(callback):
+        raise TypeError(f"nothing would await {callback!r}: give a plain function, or use the async client")
 
 
 def _is_over(grant: Held) -> bool:
@@ -429,15 +446,14 @@ class Entering(_Managing, Generic[T]):
 
     def __enter__(self) -> T:
         """Waits until the block may begin."""
-        block = Block(self._connection, self._find())
-        self._watch(self, sys._getframe(1))
-        value: T = self._connection.wait(
-            Call(block.enter, what=self._what, made=self._entered, timeout=self._timeout)
-        )
+        block, entered = Block(self._connection, self._find()), partial(self._entered, sys._getframe(1))
+        call = Call(block.enter, what=self._what, made=entered, timeout=self._timeout)
+        value: T = self._connection.wait(call)
         return value
 
-    def _entered(self, block: Block) -> Any:
+    def _entered(self, frame: FrameType, block: Block) -> Any:
         self._block = block
+        self._watch(self, frame)
         value = block.value
         if value is self._inner:
             return self
@@ -525,7 +541,8 @@ class Items(Remote, Iterator[T]):
     def next(self) -> T:
         """Waits for the next item, as ``next(items)`` does: raises StopIteration at the end.
 
-        ``client.submit(events.next)`` waits without a thread. A future that is cancelled takes no item."""
+        ``client.submit(events.next)`` waits without a thread. A future that is cancelled takes no item. At
+        the end the future has StopIteration, which ``asyncio.wrap_future`` of Python 3.11 never passes on."""
         items = self._original
         if items is None:
             return self.__next__()
@@ -548,6 +565,7 @@ class Items(Remote, Iterator[T]):
         callback then runs in the client's thread, so it must be quick and must not wait for the client.
         :meth:`close` ends the iteration. Cancelling the future leaves further items to later calls."""
         items = self._original
+        _check_callback(callback)
         if items is None:
             for item in self:
                 callback(item)
@@ -741,8 +759,8 @@ class ClientBase(Remote):
 
     def close(self) -> None:
         """Ends the session and releases everything that the client holds, within a second. Submitted writes
-        get another second before that. Calls that still wait raise ``Unavailable`` or ``OutcomeUnknown``. A
-        client that is not closed does this when the program exits."""
+        get another second before that. Calls that still wait raise ``Unavailable``, ``OutcomeUnknown`` or
+        ``SessionLost``. A client that is not closed does this when the program exits."""
         self._sessions.connection.close()
 
     def __enter__(self) -> Self:

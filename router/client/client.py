@@ -239,7 +239,8 @@ class Session:
         return self._driver.core.state(self._driver.clock())
 
     async def states(self) -> AsyncIterator[str]:
-        """Yields the present state, and then every change until the client is closed."""
+        """Yields the present state, and then every change until the client is closed. Like any async
+        generator, it ends if a wait for its next item is cancelled."""
         driver = self._driver
         feed = StateFeed(driver, self.state)
         driver.feeds.add(feed)

@@ -9,9 +9,13 @@ import random
 import socket
 import sys
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, Protocol
 
 import anyio
+import anyio.to_thread
+
+from quorate.primitives.runtime.frames import running_trio
 
 
 def plain_reason(error: OSError) -> str:
@@ -115,7 +119,20 @@ async def _addresses(host: str, port: int) -> list[Any]:
     numeric = socket.AI_NUMERICHOST | socket.AI_NUMERICSERV
     with suppress(socket.gaierror):
         return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=numeric)
-    return list(await anyio.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    if _has_own_resolver():
+        return list(await anyio.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    # The event loop's own threads may all be busy with the program's work, for longer than a lease lasts.
+    resolve = partial(socket.getaddrinfo, host, port, type=socket.SOCK_STREAM)
+    return await anyio.to_thread.run_sync(resolve, abandon_on_cancel=True, limiter=anyio.CapacityLimiter(1))
+
+
+def _has_own_resolver() -> bool:
+    """Whether the program has given trio one. Only replacing it tells."""
+    trio = running_trio()
+    resolver = None if trio is None else trio.socket.set_custom_hostname_resolver(None)
+    if resolver is not None:
+        trio.socket.set_custom_hostname_resolver(resolver)
+    return resolver is not None
 
 
 async def _connect(target: Any) -> socket.socket:

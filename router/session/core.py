@@ -320,7 +320,7 @@ class SessionCore:
         link = self._routes.links.get(connection)
         if link is not None:
             self._connections.drop(now_ms, link)
-            self._dropped(link)
+            self._dropped(now_ms, link)
 
     def received(self, now_ms: int, connection: int, data: bytes) -> None:
         """Handles received bytes. Closes the connection if they break the protocol."""
@@ -358,9 +358,9 @@ class SessionCore:
         if denial is not None:
             self.denied = denial
             self.node_requests.give_up(denial)
-        self._dropped(link)
+        self._dropped(now_ms, link)
 
-    def _dropped(self, link: NodeLink) -> None:
+    def _dropped(self, now_ms: int, link: NodeLink) -> None:
         """Sends the unanswered requests of a lost connection again."""
         self.node_requests.dropped(link)
         self._reads.dropped(link)
@@ -374,7 +374,9 @@ class SessionCore:
         if fatal_error is not None:
             self._dispatcher.resolver.give_up(fatal_error)
             self.node_requests.give_up(fatal_error)
-        self.denied = self.denied or self._routes.mismatch
+        if self.denied is None and (mismatch := self._routes.mismatch) is not None:
+            self.denied = mismatch
+            self.lose_leases(now_ms)  # The new cluster may grant the same locks to others.
 
     # --- Received frames ----------------------------------------------------------------------------
 

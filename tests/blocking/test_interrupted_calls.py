@@ -16,7 +16,8 @@ import quorate
 import quorate.blocking
 from quorate.blocking import Client
 from quorate.router.blocking.blocks import Feed
-from quorate.router.blocking.connection import Call, Connection
+from quorate.router.blocking.calls import Call
+from quorate.router.blocking.connection import Connection
 from quorate.router.blocking.waits import Flag
 from quorate.testing import Cluster
 from tests.helpers.waiting import GUARD_S

@@ -147,16 +147,18 @@ def test_windows_is_refused_by_name(node):
 @pytest.mark.long("scenarios")
 def test_calls_and_watches_fail_when_another_cluster_has_taken_the_address():
     port = free_port(3)
-    with cluster(3, port=port) as former, quorate.blocking.connect(f"quorate://127.0.0.1:{port}") as client:
+    client = quorate.blocking.connect(f"quorate://127.0.0.1:{port}", session_timeout=10 * GUARD_S)
+    with cluster(3, port=port) as former, client:
         entries = client.map("users")
         entries.put("ann", 1)
-        events = entries.watch(timeout=GUARD_S)
+        events, grant = entries.watch(timeout=GUARD_S), client.lock("held").acquire()
         for one in former.nodes:
             one.kill()
         with cluster(1, port=port):
             for call in (lambda: next(events), lambda: entries.put("ann", 2, timeout=GUARD_S)):
                 with pytest.raises(ClusterMismatch, match="open a new client"):
                     call()
+            assert grant.lost
 
 
 @pytest.mark.parametrize("first", ["", "check()"])
@@ -280,3 +282,63 @@ def test_leaving_a_block_in_an_outage_ends_with_the_lease(is_task):
         block = client.work_queue("jobs").take() if is_task else client.lock("report")
         with pytest.raises(SessionLost, match="may run again") if is_task else nullcontext(), block:
             nodes.kill()
+
+
+def test_the_clients_thread_imports_nothing_that_a_fork_could_cut_short(node):
+    done = run(node, """
+import datetime, os, sys, threading, quorate.blocking
+
+def note(event, arguments):
+    if event == "import" and threading.current_thread() is not threading.main_thread():
+        print(arguments[0])
+
+sys.addaudithook(note)
+client = quorate.blocking.connect(os.environ["QUORATE_URL"].replace("127.0.0.1", "localhost"))
+entries, jobs, shop = client.map("imports"), client.work_queue("imported"), client.together("imports")
+with client.lock("no imports"), client.locks("no", "more imports"), entries.watch() as events:
+    entries.put_many({"now": datetime.datetime.now(datetime.UTC), "one": 1})
+    next(events), list(entries.items()), jobs.submit(1), client.transact((shop.counter("c").add, 1))
+    with jobs.take(), entries.cached(), client.election("of imports").campaign():
+        pass
+""")
+    assert (done.returncode, done.stdout) == (0, ""), done.stderr
+
+
+def test_a_client_that_could_not_start_tries_again_at_the_next_call(node):
+    done = run(node, """
+import errno, resource, quorate.blocking
+
+counter, limits = quorate.blocking.connect().counter("starts"), resource.getrlimit(resource.RLIMIT_NOFILE)
+resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
+try:
+    counter.increment()
+except OSError as error:
+    print(errno.errorcode[error.errno])
+resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+print(counter.increment())
+""")
+    assert done.stdout.split() == ["EMFILE", "1"], done.stderr
+
+
+def test_a_generator_that_is_in_a_block_at_the_exit_prints_nothing(node):
+    done = run(node, """
+import quorate.blocking
+
+def rows():
+    with quorate.blocking.connect().lock("left at the exit"):
+        yield
+
+reading = rows()
+next(reading)
+""")
+    assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_an_async_function_is_refused_as_a_callback(client):
+    async def callback(*_):
+        pytest.fail("nothing awaits it")
+
+    with client.lock("with a callback") as grant, client.map("with a callback too").watch() as events:
+        for call in (grant.on_lost, events.each):
+            with pytest.raises(TypeError, match="give a plain function"):
+                call(callback)

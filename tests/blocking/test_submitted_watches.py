@@ -10,7 +10,7 @@ import pytest
 
 import quorate
 from quorate.blocking import Client
-from quorate.router.blocking.connection import Call
+from quorate.router.blocking.calls import Call
 
 pytestmark = pytest.mark.cluster
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 import quorate.blocking
-from quorate.router.blocking import connection
+from quorate.router.blocking import calls
 from tests.helpers.waiting import GUARD_S
 
 pytestmark = pytest.mark.cluster
@@ -53,7 +53,7 @@ WAITS = {
 @pytest.fixture(autouse=True)
 def patient(monkeypatch):
     """So only the answer "it would wait" can end a call."""
-    monkeypatch.setattr(connection, "AT_ONCE_SECONDS", GUARD_S)
+    monkeypatch.setattr(calls, "AT_ONCE_SECONDS", GUARD_S)
 
 
 @pytest.mark.parametrize("kind", WAITS)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import threading
 import time
 import weakref
 from contextlib import AsyncExitStack, suppress
@@ -148,6 +149,35 @@ def test_the_collector_spares_a_task_for_as_long_as_it_is_in_a_block(url, kind):
         await asyncio.wait([task()])
 
     on_asyncio(url, story)
+
+
+def test_a_loss_is_logged_if_the_task_that_entered_has_ended(url, caplog):  # noqa: F811
+    async def story(client):
+        with pytest.raises(SessionLost):
+            async with AsyncExitStack() as stack:
+                await asyncio.gather(stack.enter_async_context(client.lock("lock")))
+                client.session.lose()
+                while "nothing is cancelled" not in caplog.text:
+                    await asyncio.sleep(0.01)
+
+    on_asyncio(url, story)
+
+
+@both_loops
+async def test_a_host_name_is_resolved_while_the_loops_threads_are_busy(url):  # noqa: F811
+    done = threading.Event()
+    async with anyio.create_task_group() as group:
+        try:
+            for _ in range(40):
+                group.start_soon(anyio.to_thread.run_sync, done.wait)
+                if frames.running_trio() is None:
+                    group.start_soon(asyncio.to_thread, done.wait)
+            await anyio.wait_all_tasks_blocked()
+            async with connected(url.replace("127.0.0.1", "localhost")) as client:
+                with anyio.fail_after(GUARD_S):
+                    assert await client.counter("resolved").increment() == 1
+        finally:
+            done.set()
 
 
 @pytest.fixture

@@ -288,7 +288,7 @@ class Election(WatchedHandle, Generic[V]):
     async def observe(self) -> AsyncGenerator[Leadership[V], None]:
         """Yields the current leadership and then every change of it, for ``async for``. ``leader`` is None
         while there is no leader. Wrap it in ``contextlib.aclosing`` if you leave the loop early. Raises what
-        watches do."""
+        watches do. Unlike a watch, it ends if a wait for its next item is cancelled."""
         async with self.watch() as events:
             answer = await self._port.query(self._ref, QueryOp.LEADER, [], read=LINEARIZABLE)
             known = 0 if answer is None else answer.revision

@@ -1834,7 +1834,7 @@ func (h Election[V]) Leadership(ctx context.Context, options ...Option) (Leaders
 var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe"}
 
 // Observe yields the current leadership and then every change of it. Leader is nothing while there is no
-// leader. Fails with what watches do.
+// leader. Fails with what watches do. Unlike a watch, it ends if a wait for its next item is cancelled.
 func (h Election[V]) Observe(ctx context.Context) iter.Seq2[Leadership[V], error] {
 	s := newStep(&h.handle, &methodElection_Observe, nil, getLeadership[V])
 	return s.list(ctx)

@@ -286,6 +286,7 @@ def test_a_value_has_its_stored_form_and_comes_back_as_it_was(kind: Any, value: 
     (dict[tuple[int, int], int], {(1, 2): 1}, "key"),
     (Annotated[int, msgspec.Meta(ge=0)], -1, ">= 0"),
     (Annotated[int, pydantic.Field(ge=0)], -1, "0"),
+    (pydantic.PositiveInt, -1, "0"),
     (Line, LongLine(price=Decimal(1), note="x"), "LongLine"),
     (Line, Line.model_construct(price="cheap"), "price"),
     (Login, Login(password="hunter2"), "password"),

@@ -55,7 +55,8 @@ public final class DistributedElection<V> {
 
     /**
      * Yields the current leadership and then every change of it. <code>leader</code> is nothing while
-     * there is no leader. Throws what watches do.
+     * there is no leader. Throws what watches do. Unlike a watch, it ends if a wait for its next item is
+     * cancelled.
      *
      * @param options <code>timeout</code>
      */
