@@ -23,7 +23,8 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import MAX_EMAX, MAX_PREC, MIN_EMIN, Context, Decimal
 from enum import Enum
 from functools import lru_cache, partial
-from typing import Any, Final, get_args
+from itertools import islice
+from typing import Any, Final, get_args, get_type_hints
 from uuid import UUID
 
 import msgspec
@@ -53,6 +54,7 @@ _EXACT: Final = Context(prec=MAX_PREC, Emax=MAX_EMAX, Emin=MIN_EMIN)
 _ZEROS_MAX: Final = 30
 """The normal form of a Decimal has an exponent only if it would need more zeros than this."""
 _OF_PYDANTIC: Final = ("annotated_types", "pydantic", "pydantic_core")
+_PARTS_MAX: Final = 1000
 _MISSING: Final = object()
 _UNSET: Final = msgspec.UNSET
 
@@ -70,6 +72,8 @@ class TypedCodec(Codec):
             self._convert: Final = _converter(kind)
         except (TypeError, NameError) as error:
             raise TypeError(f"values of {self._name} cannot be stored: {error}") from error
+        except RecursionError:
+            raise TypeError(f"{self._name} is an alias that contains itself: use a dataclass") from None
         self.encode = self._encode
         self.encode_normal = partial(self._encode, normal=True)
         self.read = self._read
@@ -160,7 +164,16 @@ def _converter(kind: Any) -> Callable[[Any], Any]:
     if _names_pydantic(kind):
         with suppress(TypeError, RuntimeError):  # It also names a class that only msgspec knows.
             return _validator(kind)
-    kind = _unfaked(kind)
+    try:
+        return _converter_of_msgspec(_unfaked(kind))
+    except TypeError:
+        if _names_pydantic(kind, in_fields=True):  # Only pydantic can choose from a union of its models.
+            with suppress(TypeError, RuntimeError):
+                return _validator(kind)
+        raise
+
+
+def _converter_of_msgspec(kind: Any) -> Callable[[Any], Any]:
     is_date = kind in (_unfaked(date), _unfaked(datetime))  # Under freezegun, type_info does not know them.
     if not is_date and isinstance(msgspec.inspect.type_info(kind), msgspec.inspect.CustomType):
         raise TypeError(
@@ -190,14 +203,19 @@ def _unfaked(kind: Any) -> Any:
     return kind
 
 
-def _names_pydantic(kind: Any) -> bool:
-    """Whether a type has a class, or a constraint, of pydantic in it."""
-    if "pydantic" not in sys.modules:
-        return False
-    if hasattr(kind, "__get_pydantic_core_schema__") or hasattr(kind, "__pydantic_validator__"):
-        return True
-    package = str(getattr(kind, "__module__", "")).partition(".")[0]
-    return package in _OF_PYDANTIC or any(map(_names_pydantic, get_args(kind)))
+def _names_pydantic(kind: Any, *, in_fields: bool = False) -> bool:
+    """Whether a type has a class, or a constraint, of pydantic in it. It looks through aliases."""
+    found = [kind] if "pydantic" in sys.modules else []
+    for one in islice(found, _PARTS_MAX):  # It grows, and a recursive type may never end.
+        if hasattr(one, "__get_pydantic_core_schema__") or hasattr(one, "__pydantic_validator__"):
+            return True
+        if str(getattr(one, "__module__", "")).partition(".")[0] in _OF_PYDANTIC:
+            return True
+        parts = [*get_args(one), getattr(one, "__value__", None), getattr(one, "__supertype__", None)]
+        if in_fields and isinstance(one, type):
+            parts += get_type_hints(one).values()
+        found += [part for part in parts if not any(part is known for known in found)]
+    return False
 
 
 def _validator(kind: Any) -> Callable[[Any], Any]:

@@ -24,6 +24,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from pydantic.alias_generators import to_camel
+from typing_extensions import TypeAliasType
 
 from quorate import TooLarge, Unreadable
 from quorate.primitives.handles.values import PLAIN, codec_of
@@ -466,3 +467,23 @@ def test_a_model_that_only_survives_pydantic_s_json_form_is_stored_in_that():
     codec, value = codec_of(Meeting), Meeting(zone="Europe/Oslo", key="open")
     assert decode_value(codec.encode(value)) == {"zone": "Europe/Oslo", "key": "open"}
     assert codec.read(codec.encode(value)) == value
+
+
+class Created(pydantic.BaseModel):
+    kind: Literal["created"] = "created"
+
+
+class Removed(pydantic.BaseModel):
+    kind: Literal["removed"] = "removed"
+
+
+@dataclass
+class Envelope:
+    event: Created | Removed
+
+
+def test_a_union_of_models_may_be_behind_an_alias_or_in_a_field():
+    alias = TypeAliasType("alias", Created | Removed)
+    for kind, value in ((alias, Removed()), (list[alias], [Removed()]), (Envelope, Envelope(Removed()))):
+        codec = codec_of(kind)
+        assert codec.read(codec.encode(value)) == value
