@@ -300,9 +300,10 @@ class _Planner:
             if one.role == ReplicaRole.LEAVING:
                 return
             use = self._nodes[one.node]
-            if use.state == NodeState.LOST or (
-                use.state == NodeState.LEAVING and not use.replicas and not use.leaving
-            ):
+            if use.state == NodeState.LOST:
+                if one.role == ReplicaRole.VOTER or not self._must_return(one.node):
+                    gone.append(one)
+            elif use.state == NodeState.LEAVING and not use.replicas and not use.leaving:
                 gone.append(one)
             elif one.role == ReplicaRole.VOTER:
                 if one not in doubled:
@@ -336,9 +337,10 @@ class _Planner:
             is_lost = self._nodes[one.node].state == NodeState.LOST
             if is_lost and one.role == ReplicaRole.VOTER and not roles and len(voters) < wanted:
                 continue
-            roles[one.replica] = ReplicaRole.LEAVING
+            stays = is_lost and self._must_return(one.node)
+            roles[one.replica] = ReplicaRole.LEARNER if stays else ReplicaRole.LEAVING
             reason = f"{reason}; " if reason else ""
-            reason += f"{self._nodes[one.node].name} leaves group 0"
+            reason += f"{self._nodes[one.node].name} {'no longer votes in' if stays else 'leaves'} group 0"
         for one in doubled[:1]:
             roles[one.replica] = ReplicaRole.LEARNER
             reason = f"{reason}; " if reason else ""
@@ -346,6 +348,13 @@ class _Planner:
         if roles:
             changed = tuple(one._replace(role=roles.get(one.replica, one.role)) for one in placed)
             self._change(SYSTEM_GROUP, changed, reason)
+
+    def _must_return(self, lost: NodeId) -> bool:
+        """Whether a group has no majority without lost nodes. Such a node stays a learner of group 0: if it
+        returns, it needs the present placements to hand its replicas over."""
+        up = {use.id for use in self._nodes.values() if use.is_up and use.state != NodeState.LOST}
+        groups = without_majority(self._state, {lost}, up, self._seen.voters or {})
+        return any(group != SYSTEM_GROUP for group in groups)
 
     def _rarest(self, learners: list[PlacedReplica], zones: dict[str, int]) -> PlacedReplica | None:
         """The learner in the zone with the fewest voters."""

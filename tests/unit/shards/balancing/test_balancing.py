@@ -161,6 +161,15 @@ def test_a_lost_node_keeps_its_place_until_another_joins() -> None:
     assert set(state.members) == {1, 2, 4} and set(counts(state).values()) == {8}
 
 
+def test_a_lost_node_with_a_last_copy_learns_in_group_0_until_it_has_handed_that_over() -> None:
+    state = become(joined(founded(3, 3, replicas=1), 1), 3, state=NodeState.LOST)
+    state = state._replace(settings={"replicas": 1})
+    state, _ = settled(state, Observations({NodeId(3): 10.0}, None, {}))
+    assert [one.role for one in state.placements[SYSTEM_GROUP] if one.node == 3] == [ReplicaRole.LEARNER]
+    state, _ = settled(state)
+    assert set(state.members) == {1, 2, 4}
+
+
 def test_a_spare_takes_over_once_a_node_is_away_for_long() -> None:
     state = joined(founded(3, 8), 1, state=NodeState.SPARE)
     assert plan(state, CALM, MANY) == []
