@@ -87,7 +87,7 @@ class _Claim:
     call: Future[Any]
     """The compare-and-set; or, if the outcome of that is unknown, a read of the entry."""
     waits_since: float
-    """The time from here to the answer was spent waiting for the cluster, so it is no misfire."""
+    """The time from here until the scheduler gets the job is spent on claims, so it is no misfire."""
     ask_at: datetime | None = None
     """When to read the entry, after a call that failed."""
     is_won: bool = False
@@ -103,7 +103,7 @@ class _Unloadable:
 
 
 def _timed(method: Callable[..., T]) -> Callable[..., T]:
-    """Notes how long a program's call waits. It holds a lock meanwhile that the scheduler's loop needs.
+    """Notes how long a call takes. It holds a lock meanwhile that the scheduler's loop needs.
     Repeats the call if the client is replaced."""
 
     @wraps(method)
@@ -266,11 +266,10 @@ class JobStore(BaseJobStore):
 
     # --- Calls of the scheduler's loop ----------------------------------------------------------------
 
+    @_timed
     def get_due_jobs(self, now: datetime) -> list[Any]:
         """Claims the runs that are due, and returns the jobs of those that this scheduler has got."""
-        return self._shared.call(lambda _: self._due_jobs(now))
-
-    def _due_jobs(self, now: datetime) -> list[Any]:
+        began = time.time()
         for job in [claim.job for claim in self._claims.values() if claim.job.taken.locked()]:
             self._drop(job.id)
             if not job.is_submitted:  # It was given back. If its claim took no effect, no event will come.
@@ -281,7 +280,7 @@ class JobStore(BaseJobStore):
             del self._due_at[first[1]]
             due_ids.append(first[1])
         for job_id in due_ids:
-            if job_id not in self._claims and (claim := self._claim(job_id, now)) is not None:
+            if job_id not in self._claims and (claim := self._claim(job_id, now, began)) is not None:
                 self._claims[job_id] = claim
                 calls.append(claim.call)
         for late in wait(calls, self._timeout if self._scheduler is None else CLAIM_WAIT_S).not_done:
@@ -291,9 +290,14 @@ class JobStore(BaseJobStore):
         if self._scheduler is not None and self._scheduler.state != STATE_RUNNING:
             self._give_back()
             return []
-        won = [claim.job for claim in self._claims.values() if claim.is_won]
-        due = [job for job in won if _utc(job.next_run_time) <= now]
-        return sorted(due, key=lambda job: (_utc(job.next_run_time), job.id))
+        due = [one for one in self._claims.values() if one.is_won and _utc(one.job.next_run_time) <= now]
+        due.sort(key=lambda claim: (_utc(claim.job.next_run_time), claim.job.id))
+        ended = time.time()
+        for claim in due:
+            if claim.job.misfire_grace_time is not None:  # Only this copy of the job gets more.
+                claim.job.misfire_grace_time += ended - claim.waits_since
+            claim.waits_since = ended
+        return [claim.job for claim in due]
 
     def get_next_run_time(self) -> datetime | None:
         """Returns when the scheduler has to look again. An error here would end the scheduler's thread, so it
@@ -418,8 +422,9 @@ class JobStore(BaseJobStore):
             heapq.heappop(self._heap)
         return self._heap[0] if self._heap else None
 
-    def _claim(self, job_id: str, now: datetime) -> _Claim | None:
-        """Begins to claim the due runs of a job. Returns None if this program cannot run it."""
+    def _claim(self, job_id: str, now: datetime, began: float) -> _Claim | None:
+        """Begins to claim the due runs of a job, in a round that ``began`` then. Returns None if this program
+        cannot run it."""
         stored, waits_since = self._mirror.entries[job_id], self._repeated.pop(job_id, None)
         try:
             job = self._load(_ClaimedJob, stored.value)
@@ -434,7 +439,7 @@ class JobStore(BaseJobStore):
             return None
         client, jobs, ttl = self._mirror.client, self._mirror.source, _ttl(after)
         call = client.submit(jobs.replace, job_id, after, revision=stored.revision, ttl=ttl)
-        return _Claim(job, stored, after, call, waits_since or time.time() - self._delay_of(job))
+        return _Claim(job, stored, after, call, waits_since or began - self._delay_of(job))
 
     def _delay_of(self, job: _ClaimedJob) -> float:
         """For how long a job was due while its entry was on its way, or slow calls held the loop up."""
@@ -464,8 +469,6 @@ class JobStore(BaseJobStore):
                 self._report_lost(claim, "the answer to its claim was lost, and the job has changed since")
         if answer is True:
             claim.is_won = True
-            if claim.job.misfire_grace_time is not None:  # Only this copy of the job gets more.
-                claim.job.misfire_grace_time += time.time() - claim.waits_since
             return
         self._drop(job_id)
         if isinstance(answer, Entry):  # The claim took no effect, so no event will come.

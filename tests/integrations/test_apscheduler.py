@@ -233,6 +233,28 @@ def test_time_spent_waiting_for_the_cluster_is_no_misfire(
     assert shop.runs == [("on time", due)]
 
 
+def test_the_time_for_the_claims_of_other_jobs_is_no_misfire(shop, monkeypatch):
+    """The clock of the store jumps by an hour during the first of two claims."""
+    scheduler, behind = shop.scheduler(Stepped), [3600.0]
+    clock = SimpleNamespace(time=lambda: time.time() - behind[0], monotonic=time.monotonic)
+    for module in ("apscheduler", "mirror"):
+        monkeypatch.setattr(f"quorate.ops.integrations.{module}.time", clock)
+    shop.catch_up(scheduler)
+    jobs, due = store(scheduler), datetime.now(UTC) - timedelta(hours=1)
+    claim = jobs._claim
+
+    def claim_slowly(*arguments):
+        made, behind[0] = claim(*arguments), 0
+        return made
+
+    monkeypatch.setattr(jobs, "_claim", claim_slowly)
+    for name in "ab":
+        scheduler.add_job("builtins:int", "date", misfire_grace_time=600, id=name, run_date=due)
+    wait_until(lambda: "b" in jobs._mirror._inbox._events)
+    shop.catch_up(scheduler)
+    assert sorted(shop.runs) == [("a", due), ("b", due)]
+
+
 ENDINGS: Final[dict[str, Callable[[Any], object]]] = {
     "pause": lambda scheduler: scheduler.pause(),
     "shutdown": lambda scheduler: scheduler.shutdown(),
