@@ -86,7 +86,10 @@ def pytest_fixture_setup(fixturedef: Any, request: Any) -> Generator[None, Any, 
 
 def _client_fixture(item: pytest.Item) -> str:
     """The fixture with a client for the event loop that runs ``item``."""
-    if not inspect.iscoroutinefunction(getattr(item, "function", None)):
+    function: Any = getattr(item, "function", None)
+    if hasattr(function, "hypothesis"):
+        function = inspect.unwrap(function.hypothesis.inner_test, stop=inspect.iscoroutinefunction)
+    if not inspect.iscoroutinefunction(function):
         return "_quorate_blocking_client"
     if isinstance(getattr(item, "instance", None), TestCase):  # Only its plain fixtures can ask for one.
         return "_quorate_blocking_client"
@@ -124,7 +127,10 @@ def _quorate_blocking_client(
 def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
     """Repairs the cluster after a test, which may have damaged it."""
     failure = None
-    used = getattr(item, "funcargs", {}).get("quorate_cluster")
+    arguments = getattr(item, "funcargs", {})
+    used, request = arguments.get("quorate_cluster"), arguments.get("request")
+    if request is not None and "quorate_cluster" in {*request.fixturenames} - {*request.node.fixturenames}:
+        used = request.getfixturevalue("quorate_cluster")  # The test has asked for it in the same way.
     if used is not None:
         try:
             used.heal().wait()

@@ -23,6 +23,9 @@ SYNCHRONOUS = """
         quorate_cluster.nodes[0].kill()
         assert quorate_client.counter("calls").increment() == 1
 
+    def test_it_asks_by_name(request) -> None:
+        request.getfixturevalue("quorate_cluster").nodes[1].kill()
+
     def test_all_nodes_are_back_and_the_namespace_is_new(
         quorate_client: quorate.blocking.Client, quorate_cluster: Cluster, quorate_url: str
     ) -> None:
@@ -43,6 +46,16 @@ UNITTEST = """
 
         async def test_a_plain_fixture_gets_the_blocking_client(self):
             assert self.calls == 1
+"""
+GENERATED = """
+    import pytest
+    from hypothesis import HealthCheck, given, settings, strategies
+
+    @pytest.mark.asyncio
+    @settings(max_examples=2, deadline=None, database=None, suppress_health_check=list(HealthCheck))
+    @given(strategies.integers(0, 9))
+    async def test_generated_inputs(quorate_client, number):
+        await quorate_client.map("numbers").put("one", number)
 """
 ASYNCHRONOUS = """
     from collections.abc import AsyncIterator
@@ -104,13 +117,14 @@ def asynchronous(mark: str, fixture: str = "pytest.fixture", more: str = "") -> 
 def test_one_cluster_serves_tests_of_every_kind(tmp_path: Path) -> None:
     (tmp_path / "test_threads.py").write_text(textwrap.dedent(SYNCHRONOUS))
     (tmp_path / "test_unittest.py").write_text(textwrap.dedent(UNITTEST))
+    (tmp_path / "test_generated.py").write_text(textwrap.dedent(GENERATED))
     (tmp_path / "test_trio.py").write_text(asynchronous("@pytest.mark.trio"))
     (tmp_path / "test_anyio.py").write_text(asynchronous("@pytest.mark.anyio"))  # Under both event loops.
     for name, arguments in (("each", ""), ("shared", "(loop_scope='module')")):
         (tmp_path / f"test_{name}_loop.py").write_text(asynchronous(
             f"@pytest.mark.asyncio{arguments}", f"pytest_asyncio.fixture{arguments}", "import pytest_asyncio"
         ))
-    assert "13 passed" in run(tmp_path)
+    assert "15 passed" in run(tmp_path)
 
 
 @pytest.mark.long("scenarios")
