@@ -68,22 +68,27 @@ def run(order: Start, channel: socket.socket) -> int:
 async def _serve(config: NodeConfig, channel: socket.socket) -> None:
     platform = SeverablePlatform()
     stream = trio.SocketStream(trio.socket.from_stdlib_socket(channel))
+    sending = trio.Lock()  # The test may read `ready` and ask for more before that send has returned.
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(_obey, stream, platform.network, nursery.cancel_scope)
+        nursery.start_soon(_obey, stream, sending, platform.network, nursery.cancel_scope)
         nursery.start_soon(_until_terminated, nursery.cancel_scope)
         running = await nursery.start(partial(run_node, config, platform=platform))
         await running.ready.wait()
-        await stream.send_all(b"ready\n")
+        async with sending:
+            await stream.send_all(b"ready\n")
 
 
-async def _obey(stream: trio.SocketStream, network: SeverableNetwork, scope: trio.CancelScope) -> None:
+async def _obey(
+    stream: trio.SocketStream, sending: trio.Lock, network: SeverableNetwork, scope: trio.CancelScope
+) -> None:
     """Carries out what the test asks for. The test sends the next word only after the answer to the last."""
     while word := await stream.receive_some():
         if word == b"cut\n":
             network.cut()
         else:
             network.mend()
-        await stream.send_all(word)
+        async with sending:
+            await stream.send_all(word)
     scope.cancel()
 
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable
-from contextvars import ContextVar
+from contextvars import ContextVar, Token
+from threading import Thread, current_thread
 from types import FrameType
-from typing import Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 from weakref import ref
 
 from quorate.primitives.runtime.checks import check_frames
@@ -26,9 +27,33 @@ from quorate.primitives.runtime.frames import (
 
 T = TypeVar("T")
 
-CALLER: Final[ContextVar[object]] = ContextVar("quorate caller", default=None)
+
+class LoopVar(Generic[T]):
+    """A context variable that is None in other threads. A callback that wakes the program's event loop hands
+    its context to all tasks that follow there, and those do not call for a blocking client."""
+
+    __slots__ = ("_variable",)
+
+    def __init__(self, name: str) -> None:
+        self._variable: Final[ContextVar[tuple[Thread, T] | None]] = ContextVar(name, default=None)
+
+    def get(self) -> T | None:
+        """Returns the value, if this thread has set it."""
+        found = self._variable.get()
+        return found[1] if found is not None and found[0] is current_thread() else None
+
+    def set(self, value: T | None) -> Token[Any]:
+        """Sets the value for the running task, and for those that it starts."""
+        return self._variable.set(None if value is None else (current_thread(), value))
+
+    def reset(self, token: Token[Any]) -> None:
+        """Undoes the :meth:`set` that returned ``token``."""
+        self._variable.reset(token)
+
+
+CALLER: Final[LoopVar[object]] = LoopVar("quorate caller")
 """The thread for which a task of a blocking client makes a call. None: the task calls for itself."""
-GIVE_UP: Final[ContextVar[Callable[[], object] | None]] = ContextVar("quorate give up", default=None)
+GIVE_UP: Final[LoopVar[Callable[[], object]]] = LoopVar("quorate give up")
 """Ends the present call of a blocking client, if its caller does not want to wait for other clients."""
 
 

@@ -46,7 +46,8 @@ def step(method: Callable[P, Awaitable[T]], /, *args: P.args, **kwargs: P.kwargs
 def step(method: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Step[T]: ...
 def step(method: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Step[Any]:
     """Returns a step for ``transact``: a method of a handle, a task or a grant, with its arguments, as in
-    ``step(shipping.submit, order, priority=5)``. Type checkers check the arguments, and know the result."""
+    ``step(shipping.submit, order, priority=5)``. Type checkers check the arguments, and know the result.
+    The step keeps its arguments themselves: ``transact`` takes them as they are then."""
     owner = getattr(method, "__self__", None)
     if owner is None or not callable(method):
         raise TypeError(

@@ -90,11 +90,12 @@ class TypedCodec(Codec):
     def _encode_as_json(self, value: Any) -> bytes | None:
         """pydantic's own form, for models whose serializers or validators know only that. None if the value
         would not come back from it either."""
-        with suppress(TypeError, ValueError, RuntimeError):
-            adapter = _shared_adapter(self._kind)
-            data = encode_value(adapter.dump_python(value, mode="json", by_alias=True, warnings=False))
-            if not _difference(value, self._read_back(data), ()):
-                return data
+        for by_alias in (True, False):  # A model cannot read an alias that is only for its output.
+            with suppress(TypeError, ValueError, RuntimeError):
+                dump = _shared_adapter(self._kind).dump_python
+                data = encode_value(dump(value, mode="json", by_alias=by_alias, warnings=False))
+                if not _difference(value, self._read_back(data), ()):
+                    return data
         return None
 
     def _encode_parts(self, value: Any, normal: bool) -> bytes:

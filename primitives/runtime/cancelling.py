@@ -9,6 +9,7 @@ from __future__ import annotations
 import gc
 import sys
 from collections.abc import Callable, Iterator
+from functools import partial
 from types import FrameType
 from typing import Any, Final, Protocol
 from weakref import WeakKeyDictionary
@@ -121,7 +122,20 @@ class _OnAsyncio:
             self._requests += 1
             self.is_spent = True
             sharers[:] = sharers or [self]
+            if sys.version_info < (3, 12):
+                _when_swallowed(task, partial(self._cancel_again, task))
         return not task.done()
+
+    def _cancel_again(self, task: Any, swallower: Any) -> None:
+        if task is not self._task or not self._requests:
+            return
+        swallower.uncancel()
+        if swallower is task:
+            self._requests -= 1
+            self.is_spent = False
+            self.cancel(task)
+        elif swallower.cancel():
+            _when_swallowed(swallower, partial(self._cancel_again, task))
 
     def _can_reach(self, task: Any) -> bool:
         """The running task would get the cancellation at its next wait, which may come after the block. A
@@ -158,6 +172,26 @@ _sharers: Final[WeakKeyDictionary[Any, list[_OnAsyncio]]] = WeakKeyDictionary()
 """By task of asyncio: the blocks for which it was cancelled, and which it has not left yet."""
 
 
+def _when_swallowed(task: Any, call: Callable[[Any], object]) -> None:
+    """Calls ``call`` with a task that was just cancelled, or with a child of its ``gather``, if that goes on.
+    ``asyncio.wait_for`` of Python 3.11 drops a cancellation when its own task has a result by then."""
+    asyncio = sys.modules["asyncio"]
+    for child in getattr(task._fut_waiter, "_children", ()):
+        if isinstance(child, asyncio.Task) and not child.done():
+            _when_swallowed(child, call)
+    waiting = [one for one in _awaited(task.get_coro()) if getattr(one, "cr_frame", None) is not None][-1:]
+    if not waiting or waiting[0].cr_frame.f_globals is not vars(asyncio.tasks):
+        return
+    inner = waiting[0].cr_frame.f_locals.get("fut") if waiting[0].cr_code.co_name == "wait_for" else None
+
+    def look() -> None:  # It runs right after the task's next step.
+        if waiting[0].cr_frame is None and inner.done() and not inner.cancelled() and not task.done():
+            call(task)
+
+    if asyncio.isfuture(inner):
+        task.get_loop().call_soon(look)
+
+
 def scopes_of_anyio(task: Any) -> Iterator[Any]:
     """The cancel scopes of anyio around a task of asyncio, from the innermost on."""
     backend = sys.modules.get("anyio._backends._asyncio")
@@ -191,10 +225,14 @@ def _coroutine(task: Any) -> Any:
 
 def waits_in(awaited: Any, generator: FrameType) -> bool:
     """Whether a suspended coroutine waits inside an async generator."""
+    return any(getattr(one, "ag_frame", None) is generator for one in _awaited(awaited))
+
+
+def _awaited(awaited: Any) -> Iterator[Any]:
+    """A suspended coroutine, what that awaits, and so on."""
     while awaited is not None:
+        yield awaited
         if hasattr(awaited, "ag_frame"):
-            if awaited.ag_frame is generator:
-                return True
             awaited = awaited.ag_await
         elif hasattr(awaited, "cr_await"):
             awaited = awaited.cr_await
@@ -204,7 +242,6 @@ def waits_in(awaited: Any, generator: FrameType) -> bool:
             awaited = gc.get_referents(awaited)[0]
         else:
             break
-    return False
 
 
 _WRAPPERS: Final = ("async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper")

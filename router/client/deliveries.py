@@ -7,9 +7,9 @@ makes calls for other threads, and a :class:`Delivery` says when they have the r
 
 from __future__ import annotations
 
-from contextvars import ContextVar
 from typing import Final, Protocol
 
+from quorate.primitives.handles.callers import LoopVar
 from quorate.router.session.calls import Call
 from quorate.router.session.core import SessionCore
 
@@ -56,5 +56,5 @@ class Delivery:
             await driver.await_withdrawal(withdrawal)
 
 
-DELIVERY: Final[ContextVar[Delivery | None]] = ContextVar("quorate delivery", default=None)
+DELIVERY: Final[LoopVar[Delivery]] = LoopVar("quorate delivery")
 """Where the present task's grants go. None: the task itself is the receiver."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
 from contextlib import nullcontext
@@ -342,3 +343,27 @@ def test_an_async_function_is_refused_as_a_callback(client):
         for call in (grant.on_lost, events.each):
             with pytest.raises(TypeError, match="give a plain function"):
                 call(callback)
+
+
+def test_tasks_that_a_callback_starts_in_another_loop_call_for_themselves(client, node):
+    async def work(other):
+        async with other.lock("held by a woken task"):
+            pass
+        reentrant = other.lock("of woken tasks", reentrant=True)
+        await reentrant.acquire()
+        return await asyncio.create_task(reentrant.try_acquire()), await other.queue("of a woken task").take()
+
+    async def main():
+        loop, started, entries = asyncio.get_running_loop(), SimpleQueue(), client.map("wakes a loop")
+        async with quorate.connect(node.url) as other:
+            await other.queue("of a woken task").offer(1)
+            each = client.submit(
+                entries.watch().each,
+                lambda _: started.put(asyncio.run_coroutine_threadsafe(work(other), loop))
+            )
+            entries.put("now", 1)
+            assert await asyncio.wrap_future(started.get(timeout=GUARD_S)) == (None, 1)
+            each.cancel()
+            assert client.queue("of a woken task").poll() is None
+
+    asyncio.run(main())

@@ -206,3 +206,28 @@ async def test_a_block_that_could_not_be_cancelled_does_not_begin(url, unchecked
         with pytest.raises(QuorateError, match=r"with (trio|anyio) \d.* cannot cancel a block"):
             await stack.enter_async_context(client.lock("lock"))
         assert await client.lock("lock").holder() is None
+
+
+@pytest.mark.parametrize("in_children", [False, True])
+def test_wait_for_does_not_swallow_the_cancellation(url, in_children):  # noqa: F811
+    async def story(client):
+        answers, late = [asyncio.Future(), asyncio.Future()], []
+
+        async def work(answer):
+            await asyncio.wait_for(answer, GUARD_S)
+            await asyncio.sleep(0.01)
+            late.append("a step after the loss")
+
+        def lose_and_answer():
+            client.session.lose()
+            for answer in answers:
+                if not answer.done():
+                    answer.set_result(1)
+
+        with pytest.raises(SessionLost):
+            async with client.lock("lock"):
+                asyncio.get_running_loop().call_later(0.01, lose_and_answer)
+                await (asyncio.gather(*map(work, answers)) if in_children else work(answers[0]))
+        assert not late
+
+    on_asyncio(url, story)

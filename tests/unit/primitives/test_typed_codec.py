@@ -487,3 +487,10 @@ def test_a_union_of_models_may_be_behind_an_alias_or_in_a_field():
     for kind, value in ((alias, Removed()), (list[alias], [Removed()]), (Envelope, Envelope(Removed()))):
         codec = codec_of(kind)
         assert codec.read(codec.encode(value)) == value
+
+
+def test_an_alias_that_is_only_for_output_is_not_stored():
+    class Answer(pydantic.BaseModel, serialize_by_alias=True):
+        user_name: str = pydantic.Field(serialization_alias="userName")
+
+    assert decode_value(codec_of(Answer).encode(Answer(user_name="ann"))) == {"user_name": "ann"}
