@@ -31,7 +31,8 @@ _PASSING: Final = re.compile(
 async def _revive(hosts: Hosts, line: str) -> bool:
     """Restarts or replaces the first of the nodes for which that is possible."""
     named = line.partition(" not responding")[0] if "not responding" in line else line.partition(" of ")[2]
-    for node in _NODE.findall(named):
+    # A running node starts its further processes only once it has a majority, so stopped nodes come first.
+    for node in sorted(_NODE.findall(named), key=lambda one: hosts.site.is_running(hosts.find(one)[0].name)):
         host, number = hosts.find(node)
         is_missing = number in host.away or 1 in host.away
         if not is_missing:
