@@ -136,17 +136,20 @@ class _LooseScope:
     inside the generator, and never a reader that does something else."""
 
     __slots__ = (
-        "_canceller", "_delivering", "_generator", "_held", "_is_following", "_is_open", "_kept", "_port",
-        "_task",
+        "_canceller", "_delivering", "_generator", "_held", "_is_following", "_is_open", "_kept", "_outer",
+        "_port", "_task",
     )
 
     def __init__(self, generator: FrameType | None, port: ClientPort | None, held: object) -> None:
         self._port: Final = port
         self._held = held
         self._generator: Final = generator
-        self._task: Final = ref(current_callers()[-1])
+        tasks = current_callers() if generator is None else current_callers()[-1:]
+        self._task = ref(tasks[0])
         """Weak, because the error of a task that has ended may keep the generator from being closed."""
-        self._canceller: Final[Canceller] = canceller(self._task())
+        self._canceller: Canceller = canceller(tasks[0])
+        self._outer: Final = [(ref(task), canceller(task)) for task in tasks[1:]]
+        """The tasks that wait for it in ``asyncio.wait_for``. If it ends first, the block is theirs."""
         self._delivering: Background | None = None
         self._is_open = False
         self._is_following = False
@@ -185,7 +188,13 @@ class _LooseScope:
         """Cancels the task that is inside the block. Returns False if none will ever be."""
         task = self._task()
         if self._generator is None:
-            return task is not None and self._cancel_task(task)
+            while task is None or not self._cancel_task(task):
+                if not self._outer:
+                    return False
+                self._canceller.withdraw()
+                self._task, self._canceller = self._outer.pop(0)
+                task = self._task()
+            return True
         task = None if is_at_yield(self._generator) else task_in(self._generator, task)
         if task is None:
             self._canceller.withdraw()

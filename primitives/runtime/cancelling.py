@@ -173,23 +173,40 @@ _sharers: Final[WeakKeyDictionary[Any, list[_OnAsyncio]]] = WeakKeyDictionary()
 
 
 def _when_swallowed(task: Any, call: Callable[[Any], object]) -> None:
-    """Calls ``call`` with a task that was just cancelled, or with a child of its ``gather``, if that goes on.
-    ``asyncio.wait_for`` of Python 3.11 drops a cancellation when its own task has a result by then."""
-    asyncio = sys.modules["asyncio"]
-    for child in getattr(task._fut_waiter, "_children", ()):
-        if isinstance(child, asyncio.Task) and not child.done():
-            _when_swallowed(child, call)
-    waiting = [one for one in _awaited(task.get_coro()) if getattr(one, "cr_frame", None) is not None][-1:]
-    if not waiting or waiting[0].cr_frame.f_globals is not vars(asyncio.tasks):
+    """Calls ``call`` with a task that was just cancelled, or with one to which it passes that on, if that
+    task goes on. ``asyncio.wait_for`` of Python 3.11 drops a cancellation when it has a result by then."""
+    if not isinstance(task, sys.modules["asyncio"].Task) or task.done():
         return
-    inner = waiting[0].cr_frame.f_locals.get("fut") if waiting[0].cr_code.co_name == "wait_for" else None
+    waiter = task._fut_waiter
+    for child in getattr(waiter, "_children", ()):  # Those of `gather`.
+        _when_swallowed(child, call)
+    if not task._must_cancel and (waiter is None or not waiter.cancelled()):
+        return
+    waiting, name, variables = _place_in_asyncio(task)
+    inner: Any = variables.get("fut") if name == "wait_for" else None
 
     def look() -> None:  # It runs right after the task's next step.
-        if waiting[0].cr_frame is None and inner.done() and not inner.cancelled() and not task.done():
+        if task.done():
+            return
+        if inner is not None and waiting.cr_frame is None and inner.done() and not inner.cancelled():
             call(task)
+            return
+        _, now, found = _place_in_asyncio(task)
+        if now == "_cancel_and_wait":
+            _when_swallowed(found["fut"], call)
+        elif now == "TaskGroup.__aexit__":
+            for child in list(found["self"]._tasks):
+                _when_swallowed(child, call)
 
-    if asyncio.isfuture(inner):
-        task.get_loop().call_soon(look)
+    task.get_loop().call_soon(look)
+
+
+def _place_in_asyncio(task: Any) -> tuple[Any, str, dict[str, Any]]:
+    """The coroutine of asyncio in which a task waits, with its name and variables. Empty for any other."""
+    for one in [one for one in _awaited(task.get_coro()) if getattr(one, "cr_frame", None)][-1:]:
+        if str(one.cr_frame.f_globals.get("__name__")).startswith("asyncio."):
+            return one, one.cr_code.co_qualname, one.cr_frame.f_locals
+    return None, "", {}
 
 
 def scopes_of_anyio(task: Any) -> Iterator[Any]:

@@ -49,6 +49,7 @@ IDLE_SECONDS: Final = 1.0
 SWEEP_SECONDS: Final = 0.05
 """How soon grants are acknowledged whose callers make no other call."""
 _LOOK_SECONDS: Final = 0.005
+_CLOSER: Final = "quorate closer"
 _LAST: Final = -100
 """The priority of a finalizer of ``multiprocessing`` that runs after those of the program."""
 
@@ -579,11 +580,25 @@ def _check_threads() -> None:
 
 
 def _stop_in_worker(**_: object) -> None:
-    """Ends all sessions when a worker process exits, unless it still has to wait for threads: their calls
-    go on, and the sessions end by their timeout."""
-    others = (thread for thread in threading.enumerate() if thread is not threading.current_thread())
-    if all(thread.daemon for thread in others):
+    """Ends all sessions when a worker process exits. If it still has to wait for threads, their calls go on
+    until they have ended."""
+    if _program_threads():
+        threading.Thread(target=_stop_after_threads, name=_CLOSER, daemon=False).start()
+    else:
         _stop_all()
+
+
+def _stop_after_threads() -> None:
+    while threads := _program_threads():
+        with suppress(RuntimeError):  # It is about to start.
+            threads[0].join()
+    _stop_all()
+
+
+def _program_threads() -> list[threading.Thread]:
+    """The other threads that keep the process alive."""
+    own = (threading.current_thread(), threading.main_thread())
+    return [one for one in threading.enumerate() if not (one.daemon or one in own or one.name == _CLOSER)]
 
 
 def _end_with_worker_process() -> None:

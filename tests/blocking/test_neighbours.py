@@ -367,3 +367,17 @@ def test_tasks_that_a_callback_starts_in_another_loop_call_for_themselves(client
             assert client.queue("of a woken task").poll() is None
 
     asyncio.run(main())
+
+
+def test_a_forked_worker_with_an_idle_thread_pool_closes_its_client(node):
+    done = run(node, """
+import concurrent.futures, multiprocessing, quorate.blocking
+
+client, pool = quorate.blocking.connect(session_timeout=600), concurrent.futures.ThreadPoolExecutor(1)
+lock = client.lock("of a worker with a pool")
+worker = multiprocessing.get_context("fork").Process(target=lambda: pool.submit(lock.acquire).result())
+worker.start()
+worker.join()
+print(worker.exitcode, lock.holder())
+""")
+    assert done.stdout == "0 None\n", done.stderr

@@ -208,26 +208,55 @@ async def test_a_block_that_could_not_be_cancelled_does_not_begin(url, unchecked
         assert await client.lock("lock").holder() is None
 
 
-@pytest.mark.parametrize("in_children", [False, True])
-def test_wait_for_does_not_swallow_the_cancellation(url, in_children):  # noqa: F811
+@pytest.mark.parametrize("on_stack", [False, True])
+def test_a_block_inside_wait_for_raises_there(url, on_stack):  # noqa: F811
     async def story(client):
-        answers, late = [asyncio.Future(), asyncio.Future()], []
+        async def job():
+            with pytest.raises(SessionLost):
+                async with AsyncExitStack() if on_stack else client.lock("lock") as stack:
+                    if on_stack:
+                        await stack.enter_async_context(client.lock("lock"))
+                    client.session.lose()
+                    await asyncio.Event().wait()
+            return "went on"
 
-        async def work(answer):
+        assert await asyncio.wait_for(job(), GUARD_S) == "went on"
+
+    on_asyncio(url, story)
+
+
+async def in_group(*calls):
+    async with asyncio.TaskGroup() as group:
+        for call in calls:
+            group.create_task(call)
+
+
+@pytest.mark.parametrize("passes", range(4))
+@pytest.mark.parametrize(
+    "run", [lambda call: call, asyncio.gather, in_group, lambda call: asyncio.wait_for(call, GUARD_S)],
+    ids=["itself", "gather", "group", "wait_for"],
+)
+def test_wait_for_does_not_swallow_the_cancellation(url, run, passes):  # noqa: F811
+    async def story(client):
+        loop, answer, late = asyncio.get_running_loop(), asyncio.Future(), []
+
+        async def work():
             await asyncio.wait_for(answer, GUARD_S)
-            await asyncio.sleep(0.01)
+            await asyncio.sleep(1)
             late.append("a step after the loss")
 
-        def lose_and_answer():
-            client.session.lose()
-            for answer in answers:
-                if not answer.done():
-                    answer.set_result(1)
+        def answer_after(left):
+            if left == passes:
+                client.session.lose()
+            if left:
+                loop.call_soon(answer_after, left - 1)
+            elif not answer.done():
+                answer.set_result(1)
 
         with pytest.raises(SessionLost):
             async with client.lock("lock"):
-                asyncio.get_running_loop().call_later(0.01, lose_and_answer)
-                await (asyncio.gather(*map(work, answers)) if in_children else work(answers[0]))
+                loop.call_later(0.01, answer_after, passes)
+                await run(work())
         assert not late
 
     on_asyncio(url, story)
