@@ -3,6 +3,7 @@
 - ``frames.py``: reads the stack and its bytecode, to tell which ``with`` statement calls
 - ``cancelling.py``: cancels a task through private attributes of trio and anyio
 - ``interrupting.py``: notices what a signal's handler has cut short
+- ``swallowing.py``: notices a cancellation that a task group or ``wait_for`` has dropped
 - ``exiting.py``: runs a function after all ``atexit`` handlers
 - ``checks.py``: tries the first three out before they are used, since a lost lock must never go unnoticed
 

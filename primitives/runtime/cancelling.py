@@ -6,7 +6,6 @@ async generators and on exit stacks depend on it: see ``handles/blocks.py``.
 
 from __future__ import annotations
 
-import gc
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -14,7 +13,8 @@ from types import FrameType
 from typing import Any, Final, Protocol
 from weakref import WeakKeyDictionary
 
-from quorate.primitives.runtime.frames import current_task, running_trio
+from quorate.primitives.runtime.frames import awaited_by, current_task, running_trio
+from quorate.primitives.runtime.swallowing import after_step, is_being_cancelled, when_swallowed
 
 
 class Canceller(Protocol):
@@ -107,7 +107,7 @@ class _OnAsyncio:
         self._requests = 0
         self._others: int = task.cancelling()
         """The requests to cancel the task that are older than the block."""
-        self._first: Final = id(task)
+        self._first = id(task)
         self.is_spent = False
 
     def cancel(self, task: Any) -> bool:
@@ -118,24 +118,28 @@ class _OnAsyncio:
         if sharers and self not in sharers:  # Another block is lost, too. Its cleanup has begun.
             sharers.append(self)
             self.is_spent = True
-        if not self.is_spent and self._can_reach(task) and task.cancel():
+        if not self.is_spent and self._can_reach(task) and not task.done():
+            if not self._requests and task.cancelling() and not is_being_cancelled(task):
+                self._first, self._others = id(task), task.cancelling()
+            task.cancel()
             self._requests += 1
             self.is_spent = True
             sharers[:] = sharers or [self]
-            if sys.version_info < (3, 12):
-                _when_swallowed(task, partial(self._cancel_again, task))
+            self._follow(task, task)
         return not task.done()
 
+    def _follow(self, task: Any, cancelled: Any) -> None:
+        again = partial(self._cancel_again, task)
+        when_swallowed(cancelled, lambda: task is self._task and self._requests > 0, again)
+
     def _cancel_again(self, task: Any, swallower: Any) -> None:
-        if task is not self._task or not self._requests:
-            return
         swallower.uncancel()
         if swallower is task:
             self._requests -= 1
             self.is_spent = False
             self.cancel(task)
         elif swallower.cancel():
-            _when_swallowed(swallower, partial(self._cancel_again, task))
+            self._follow(task, swallower)
 
     def _can_reach(self, task: Any) -> bool:
         """The running task would get the cancellation at its next wait, which may come after the block. A
@@ -148,10 +152,7 @@ class _OnAsyncio:
 
     def after_step(self, task: Any, call: Callable[..., object]) -> None:
         # A timer could miss every gap between two shields, as in a loop over anyio's `to_thread.run_sync`.
-        if task._fut_waiter is None:
-            task.get_loop().call_soon(call)
-        else:
-            task._fut_waiter.add_done_callback(call)
+        after_step(task, call)
 
     def withdraw(self) -> bool:
         task, requests, self._task, self._requests = self._task, self._requests, None, 0
@@ -170,43 +171,6 @@ class _OnAsyncio:
 
 _sharers: Final[WeakKeyDictionary[Any, list[_OnAsyncio]]] = WeakKeyDictionary()
 """By task of asyncio: the blocks for which it was cancelled, and which it has not left yet."""
-
-
-def _when_swallowed(task: Any, call: Callable[[Any], object]) -> None:
-    """Calls ``call`` with a task that was just cancelled, or with one to which it passes that on, if that
-    task goes on. ``asyncio.wait_for`` of Python 3.11 drops a cancellation when it has a result by then."""
-    if not isinstance(task, sys.modules["asyncio"].Task) or task.done():
-        return
-    waiter = task._fut_waiter
-    for child in getattr(waiter, "_children", ()):  # Those of `gather`.
-        _when_swallowed(child, call)
-    if not task._must_cancel and (waiter is None or not waiter.cancelled()):
-        return
-    waiting, name, variables = _place_in_asyncio(task)
-    inner: Any = variables.get("fut") if name == "wait_for" else None
-
-    def look() -> None:  # It runs right after the task's next step.
-        if task.done():
-            return
-        if inner is not None and waiting.cr_frame is None and inner.done() and not inner.cancelled():
-            call(task)
-            return
-        _, now, found = _place_in_asyncio(task)
-        if now == "_cancel_and_wait":
-            _when_swallowed(found["fut"], call)
-        elif now == "TaskGroup.__aexit__":
-            for child in list(found["self"]._tasks):
-                _when_swallowed(child, call)
-
-    task.get_loop().call_soon(look)
-
-
-def _place_in_asyncio(task: Any) -> tuple[Any, str, dict[str, Any]]:
-    """The coroutine of asyncio in which a task waits, with its name and variables. Empty for any other."""
-    for one in [one for one in _awaited(task.get_coro()) if getattr(one, "cr_frame", None)][-1:]:
-        if str(one.cr_frame.f_globals.get("__name__")).startswith("asyncio."):
-            return one, one.cr_code.co_qualname, one.cr_frame.f_locals
-    return None, "", {}
 
 
 def scopes_of_anyio(task: Any) -> Iterator[Any]:
@@ -242,24 +206,4 @@ def _coroutine(task: Any) -> Any:
 
 def waits_in(awaited: Any, generator: FrameType) -> bool:
     """Whether a suspended coroutine waits inside an async generator."""
-    return any(getattr(one, "ag_frame", None) is generator for one in _awaited(awaited))
-
-
-def _awaited(awaited: Any) -> Iterator[Any]:
-    """A suspended coroutine, what that awaits, and so on."""
-    while awaited is not None:
-        yield awaited
-        if hasattr(awaited, "ag_frame"):
-            awaited = awaited.ag_await
-        elif hasattr(awaited, "cr_await"):
-            awaited = awaited.cr_await
-        elif hasattr(awaited, "gi_yieldfrom"):
-            awaited = awaited.gi_yieldfrom
-        elif type(awaited).__name__ in _WRAPPERS:
-            awaited = gc.get_referents(awaited)[0]
-        else:
-            break
-
-
-_WRAPPERS: Final = ("async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper")
-"""Python's awaitables that have no attribute for what they wrap."""
+    return any(getattr(one, "ag_frame", None) is generator for one in awaited_by(awaited))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import sys
 from collections.abc import Iterator
 from contextlib import AsyncExitStack, ExitStack
@@ -161,3 +162,23 @@ def anchor_of(frame: FrameType) -> object:
 def callbacks_of(stack: object) -> object:
     """What stands for an exit stack: it hands its callbacks on to the stack that ``pop_all`` returns."""
     return vars(stack)["_exit_callbacks"]
+
+
+def awaited_by(awaited: Any) -> Iterator[Any]:
+    """A suspended coroutine, what that awaits, and so on."""
+    while awaited is not None:
+        yield awaited
+        if hasattr(awaited, "ag_frame"):
+            awaited = awaited.ag_await
+        elif hasattr(awaited, "cr_await"):
+            awaited = awaited.cr_await
+        elif hasattr(awaited, "gi_yieldfrom"):
+            awaited = awaited.gi_yieldfrom
+        elif type(awaited).__name__ in _WRAPPERS:
+            awaited = gc.get_referents(awaited)[0]
+        else:
+            break
+
+
+_WRAPPERS: Final = ("async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper")
+"""Python's awaitables that have no attribute for what they wrap."""

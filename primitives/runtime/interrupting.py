@@ -60,9 +60,16 @@ def after_statement(
     bound = None if looked_up is None or looked_up[1] != id(frame) else looked_up[0]()
     if bound is None or bound.args[0] is not manager or not is_entering(frame):
         return lambda: None
-    finalizer = finalize(bound, callback)
+    finalizer = finalize(bound, _call_if_running, id(frame), callback)
     finalizer.atexit = False
     return finalizer.detach
+
+
+def _call_if_running(frame_id: int, callback: Callable[[], object]) -> None:
+    """The collector also finalizes the ``__exit__`` of a generator's block, before it closes the generator.
+    That block has not ended: its cleanup and its exit are still to come."""
+    if any(id(frame) == frame_id for frame, _ in walk_stack(sys._getframe())):
+        callback()
 
 
 def holds_up(thread: threading.Thread) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 import sys
 import threading
@@ -282,3 +283,26 @@ def test_a_handler_that_has_interrupted_a_future_gets_an_error_and_can_close(cli
     with handling(handler):
         assert wait([future], GUARD_S).done
     assert future.result() == 1
+
+
+def test_a_collected_generator_keeps_its_grant_for_its_cleanup_and_releases_no_other(client):
+    permits, seen = client.semaphore("of a generator", permits=2), []
+
+    def rows(cycle):
+        with permits:
+            try:
+                yield
+            finally:
+                seen.append(permits.available())
+
+    gc.disable()  # In the client's thread, the cleanup could make no call.
+    try:
+        cycle = []
+        cycle.append(rows(cycle))
+        next(cycle[0])
+        del cycle
+        with permits as own:
+            gc.collect()
+            assert (seen, permits.available(), own.state) == ([0], 1, "connected")
+    finally:
+        gc.enable()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import sys
 import threading
 import time
 import weakref
@@ -22,11 +23,13 @@ from tests.helpers.waiting import GUARD_S
 pytestmark = pytest.mark.cluster
 
 
-def on_asyncio(url, story):  # noqa: F811
+def on_asyncio(url, story, has_failed_group=False):  # noqa: F811
+    """Before Python 3.13, a task group that has failed leaves the count of cancellations too high."""
+
     async def main():
         async with asyncio.timeout(GUARD_S), quorate.connect(url, session_timeout=10 * GUARD_S) as client:
             await story(client)
-        assert asyncio.current_task().cancelling() == 0
+        assert has_failed_group or asyncio.current_task().cancelling() == 0
 
     asyncio.run(main())
 
@@ -260,3 +263,60 @@ def test_wait_for_does_not_swallow_the_cancellation(url, run, passes):  # noqa: 
         assert not late
 
     on_asyncio(url, story)
+
+
+def test_a_block_in_which_a_group_has_failed_before_raises_session_lost(url):  # noqa: F811
+    async def fail():
+        raise LookupError
+
+    async def story(client):
+        with pytest.raises(SessionLost):
+            async with client.lock("lock"):
+                with pytest.raises(ExceptionGroup):
+                    await in_group(fail())
+                asyncio.get_running_loop().call_soon(client.session.lose)
+                await asyncio.Event().wait()
+
+    on_asyncio(url, story, has_failed_group=True)
+
+
+async def in_group_of_anyio(call):
+    async with anyio.create_task_group() as group:
+        group.start_soon(lambda: call)
+
+
+async def beside_group(call):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(call)
+        await asyncio.Event().wait()
+
+
+@pytest.mark.parametrize("around", [lambda call: call, asyncio.gather, in_group])
+@pytest.mark.parametrize("run", [in_group, beside_group, in_group_of_anyio])
+def test_a_groups_error_does_not_replace_the_cancellation(url, run, around):  # noqa: F811
+    async def story(client):
+        rounds = []
+
+        async def fail():
+            if not rounds:
+                client.session.lose()
+                raise LookupError
+            await asyncio.sleep(1)
+
+        async def work():
+            for _ in range(2):
+                try:
+                    await run(fail())
+                except* LookupError:
+                    if sys.version_info < (3, 13):  # Later ones cancel the next wait themselves.
+                        await asyncio.sleep(0.01)
+                    rounds.append("handled")
+                else:
+                    rounds.append("a round after the loss")
+
+        with pytest.raises(SessionLost):
+            async with client.lock("lock"):
+                await around(work())
+        assert rounds == ["handled"]
+
+    on_asyncio(url, story, has_failed_group=True)
