@@ -5,7 +5,7 @@
 - ``interrupting.py``: notices what a signal's handler has cut short
 - ``swallowing.py``: notices a cancellation that a task group or ``wait_for`` has dropped
 - ``exiting.py``: runs a function after all ``atexit`` handlers
-- ``checks.py``: tries the first three out before they are used, since a lost lock must never go unnoticed
+- ``checks.py``: tries the first four out before they are used, since a lost lock must never go unnoticed
 
 None of it is compiled. ``make test-long PART=pythons`` runs the client on each Python that is installed.
 """

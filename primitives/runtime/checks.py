@@ -8,12 +8,13 @@ import sys
 from collections.abc import AsyncIterator, Callable, Generator
 from contextlib import ExitStack, suppress
 from functools import cache
+from types import SimpleNamespace
 from typing import Any
 
 import anyio
 
 from quorate.primitives.errors import QuorateError
-from quorate.primitives.runtime import cancelling, frames, interrupting
+from quorate.primitives.runtime import cancelling, frames, interrupting, swallowing
 
 
 class UnsupportedRuntime(QuorateError):
@@ -37,6 +38,7 @@ def _check_cancelling(trio: Any) -> None:
     what = "cancel a block whose lock is lost"
     if trio is None:
         _check(_scopes_of_anyio_are_found, what, ("anyio",))
+        _check(_cleanups_are_seen, what, ())
     else:
         _check(lambda: _trio_is_cancelled(trio), what, ("trio",))
 
@@ -148,3 +150,22 @@ def _scopes_of_anyio_are_found() -> bool:
     with anyio.CancelScope() as outer, anyio.CancelScope() as inner:  # noqa: ASYNC100
         found = list(cancelling.scopes_of_anyio(task))
     return found[:2] == [inner, outer] and task._fut_waiter is None
+
+
+def _cleanups_are_seen() -> bool:
+    error = LookupError()
+
+    async def cleanup() -> None:
+        with suppress(LookupError):
+            try:
+                raise error
+            finally:
+                await _Witness()
+        await _Witness()
+
+    running, seen = cleanup(), []
+    for _ in range(2):
+        running.send(None)
+        seen.append(swallowing.handled_by(SimpleNamespace(get_coro=lambda: running)))
+    running.close()
+    return seen == [[error], []] and hasattr(frames.current_task(), "_must_cancel")

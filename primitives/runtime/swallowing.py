@@ -45,7 +45,7 @@ def is_being_cancelled(task: Any) -> bool:
         task._must_cancel
         or (waiter is not None and (waiter.cancelled() or getattr(waiter, "_cancel_requested", False)))
         or (isinstance(waiter, asyncio.Task) and waiter.cancelling())
-        or any(isinstance(error, asyncio.CancelledError) for error in _handled_by(task))
+        or any(isinstance(error, asyncio.CancelledError) for error in handled_by(task))
         or any(getattr(group, "_aborting", False) for group in _groups_around(task))
     )
 
@@ -58,7 +58,7 @@ class _Follower:
         self._call: Final = call
         self._place: Final = _Place(task)
         self._groups: Final = [(group, _errors_of(group)) for group in _groups_around(task)]
-        self._handled: Final = _handled_by(task)
+        self._handled: Final = handled_by(task)
         self._is_swallowed = False
 
     def begin(self) -> None:
@@ -66,7 +66,7 @@ class _Follower:
         before, now = self._place, _Place(self._task)
         if before.name == "wait_for" and sys.version_info < (3, 12) and before.coroutine.cr_frame is None:
             inner = before.variables["fut"]
-            self._is_swallowed = inner.done() and not inner.cancelled()
+            self._is_swallowed = hasattr(inner, "cancelled") and inner.done() and not inner.cancelled()
         if now.name == "_cancel_and_wait":
             when_swallowed(now.variables["fut"], self._is_wanted, self._call)
         elif now.name in ("TaskGroup.__aexit__", "TaskGroup._aexit"):
@@ -80,7 +80,7 @@ class _Follower:
             return
         groups = _groups_around(task)
         self._is_swallowed |= any(errors and group not in groups for group, errors in self._groups)
-        if self._is_swallowed and all(error in self._handled for error in _handled_by(task)):
+        if self._is_swallowed and all(error in self._handled for error in handled_by(task)):
             self._call(task)
         elif self._is_swallowed or any(group in groups for group, _ in self._groups):
             after_step(task, self._look)
@@ -106,7 +106,7 @@ def _package(coroutine: Any) -> str:
     return "" if frame is None else str(frame.f_globals.get("__name__")).partition(".")[0]
 
 
-def _handled_by(task: Any) -> list[BaseException]:
+def handled_by(task: Any) -> list[BaseException]:
     """The errors in whose ``except``, ``finally`` or ``__aexit__`` the task waits. CPython shows a
     coroutine's error to the collector as its last reference."""
     last = [gc.get_referents(one)[-1] for one in _coroutines(task)]
