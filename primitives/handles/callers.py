@@ -9,7 +9,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from contextvars import ContextVar, Token
-from threading import Thread, current_thread
 from types import FrameType
 from typing import Any, Final, Generic, TypeVar
 from weakref import ref
@@ -28,23 +27,28 @@ from quorate.primitives.runtime.frames import (
 T = TypeVar("T")
 
 
+def _run_of_trio() -> object:
+    trio = running_trio()
+    return None if trio is None else trio.lowlevel.current_trio_token()
+
+
 class LoopVar(Generic[T]):
-    """A context variable that is None in other threads. A callback that wakes the program's event loop hands
-    its context to all tasks that follow there, and those do not call for a blocking client."""
+    """A context variable that is None outside the run of trio that has set it. A callback that wakes the
+    program's event loop hands its context to all tasks there, and those call for no blocking client."""
 
     __slots__ = ("_variable",)
 
     def __init__(self, name: str) -> None:
-        self._variable: Final[ContextVar[tuple[Thread, T] | None]] = ContextVar(name, default=None)
+        self._variable: Final[ContextVar[tuple[object, T] | None]] = ContextVar(name, default=None)
 
     def get(self) -> T | None:
-        """Returns the value, if this thread has set it."""
+        """Returns the value, if this run has set it."""
         found = self._variable.get()
-        return found[1] if found is not None and found[0] is current_thread() else None
+        return found[1] if found is not None and found[0] is _run_of_trio() else None
 
     def set(self, value: T | None) -> Token[Any]:
         """Sets the value for the running task, and for those that it starts."""
-        return self._variable.set(None if value is None else (current_thread(), value))
+        return self._variable.set(None if value is None else (_run_of_trio(), value))
 
     def reset(self, token: Token[Any]) -> None:
         """Undoes the :meth:`set` that returned ``token``."""

@@ -8,30 +8,21 @@ finalizer of that object notices the end.
 from __future__ import annotations
 
 import sys
-import threading
-import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 from traceback import walk_stack
 from types import FrameType
 from typing import Any, Final, TypeVar, cast
-from weakref import ReferenceType, finalize, ref
+from weakref import WeakValueDictionary, finalize
 
 from quorate.primitives.runtime.frames import is_entering
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 _FUTURES: Final = Future.__module__
-_STUCK_SECONDS: Final = 0.5
-
-
-class _Thread(threading.local):
-    looked_up: tuple[ReferenceType[partial[Any]], int] | None = None
-    """The last ``__exit__`` that this thread has looked up, and the id of the frame that did."""
-
-
-_thread: Final = _Thread()
+_looked_up: Final[WeakValueDictionary[int, partial[Any]]] = WeakValueDictionary()
+"""By the id of a frame: the ``__exit__`` that it has just looked up."""
 
 
 class _Exit:
@@ -42,7 +33,7 @@ class _Exit:
         if instance is None:
             return self._function
         bound = partial(self._function, instance)  # Python would drop a bound method before it calls it.
-        _thread.looked_up = ref(bound), id(sys._getframe(1))
+        _looked_up[id(sys._getframe(1))] = bound
         return bound
 
 
@@ -56,8 +47,7 @@ def after_statement(
 ) -> Callable[[], object]:
     """Calls ``callback`` when the statement ends with which ``frame`` enters ``manager``, if it is one. The
     returned function takes that back."""
-    looked_up, _thread.looked_up = _thread.looked_up, None
-    bound = None if looked_up is None or looked_up[1] != id(frame) else looked_up[0]()
+    bound = _looked_up.pop(id(frame), None)
     if bound is None or bound.args[0] is not manager or not is_entering(frame):
         return lambda: None
     finalizer = finalize(bound, _call_if_running, id(frame), callback)
@@ -72,21 +62,16 @@ def _call_if_running(frame_id: int, callback: Callable[[], object]) -> None:
         callback()
 
 
-def holds_up(thread: threading.Thread) -> bool:
-    """Whether the calling thread was interrupted inside a future, and ``thread`` is stuck in one. The locks
-    of futures are not public, so this looks at both stacks."""
+def is_interrupted_in_future() -> bool:
+    """Whether the caller has interrupted code of a future, which may hold its locks. Those are not public, so
+    this looks at the stack."""
     own = next((frame for frame, _ in walk_stack(sys._getframe()) if _module(frame) == _FUTURES), None)
-    if own is None or own.f_code.co_name == "_invoke_callbacks":  # Callbacks run without the locks.
-        return False
-    other = _inside_future(thread)
-    if other is None:
-        return False
-    time.sleep(_STUCK_SECONDS)
-    return _inside_future(thread) is other
+    return own is not None and own.f_code.co_name != "_invoke_callbacks"  # Callbacks run without the locks.
 
 
-def _inside_future(thread: threading.Thread) -> FrameType | None:
-    frame = sys._current_frames().get(thread.ident or 0)
+def place_in_future(thread_id: int) -> FrameType | None:
+    """The frame in which another thread runs code of a future, or waits there; None if it does not."""
+    frame = sys._current_frames().get(thread_id)
     while frame is not None and _module(frame) == "threading":
         frame = frame.f_back
     return frame if frame is not None and _module(frame) == _FUTURES else None

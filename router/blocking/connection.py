@@ -25,11 +25,10 @@ import trio
 
 from quorate.primitives.errors import ClientClosed, OutcomeUnknown, QuorateError, SessionLost, Unavailable
 from quorate.primitives.runtime.exiting import after_exit_handlers
-from quorate.primitives.runtime.interrupting import holds_up
 from quorate.primitives.wire.codec import encode_given
 from quorate.router.blocking.calls import CLOSED, Call
 from quorate.router.blocking.order import Order
-from quorate.router.blocking.waits import CHECK_SECONDS, Flag, SteadyClock, reached, steady_seconds
+from quorate.router.blocking.waits import CHECK_SECONDS, Flag, SteadyClock, holds_up, reached, steady_seconds
 from quorate.router.client.client import Client
 from quorate.router.client.driver import leave_to_parent
 from quorate.router.client.openers import Openers

@@ -11,9 +11,12 @@ from typing import Final
 
 import trio
 
+from quorate.primitives.runtime.interrupting import is_interrupted_in_future, place_in_future
+
 _SECONDS: Final = 1.0
 """The longest time without a look for interrupts."""
 CHECK_SECONDS: Final = 0.25
+_STUCK_SECONDS: Final = 0.5
 
 
 class _Thread(threading.local):
@@ -63,6 +66,15 @@ class Flag:
         waiter.acquire()
         self._waiters.append(waiter)
         return self._is_set or waiter.acquire(timeout=seconds)
+
+
+def holds_up(thread: threading.Thread) -> bool:
+    """Whether the calling thread was interrupted inside a future, and ``thread`` is stuck in one."""
+    place = place_in_future(thread.ident or 0) if is_interrupted_in_future() else None
+    if place is None:
+        return False
+    time.sleep(_STUCK_SECONDS)
+    return place_in_future(thread.ident or 0) is place
 
 
 def reached(wait: Callable[[float], bool], seconds: float | None) -> bool:
