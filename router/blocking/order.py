@@ -60,16 +60,20 @@ class Turn:
         """A release must be sent even if its caller gives up, so the calls of a grant never wait here."""
 
 
+def kind_of(type_name: str, method_name: str) -> str:
+    """How a method takes its turn. The generator of the Java client asks, too."""
+    return ALONE if method_name in _LONGER.get(type_name, ()) else _KINDS.get(method_name, ALONE)
+
+
 def turn_of(method: Any, kind: str | None = None, options: Mapping[str, Any] | None = None) -> Turn | None:
     """The turn for a call of a bound method; None if that concerns no single primitive."""
     owner = getattr(method, "__self__", None)
     if not hasattr(type(owner), "_ref"):
         return None
     if kind is None:
-        is_longer = method.__name__ in _LONGER.get(getattr(type(owner), "NAME", ""), ())
-        if options and method.__name__ == "remove":  # It may have to read the value, and try its stored form.
-            is_longer = is_longer or options.get("value", _ANY) is not _ANY
-        kind = ALONE if is_longer else _KINDS.get(method.__name__, ALONE)
+        kind = kind_of(getattr(type(owner), "NAME", ""), method.__name__)
+        if options and method.__name__ == "remove" and options.get("value", _ANY) is not _ANY:
+            kind = ALONE  # It may have to read the value, and try its stored form.
     return Turn(owner, kind)
 
 

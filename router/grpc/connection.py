@@ -89,7 +89,7 @@ BODY_BYTES_MAX: Final = 3 << 20
 BLOCK_BYTES_MAX: Final = 32 * 1024
 """The largest header block."""
 STREAMS_MAX: Final = 10_000
-"""How many calls a client may have under way."""
+"""How many calls a client may have under way, unless the port says otherwise."""
 STREAM_WINDOW_BYTES: Final = 65535
 """What a client may send for a call before the service has taken any of it: the protocol's default."""
 WINDOW_BYTES: Final = 1 << 20
@@ -153,10 +153,12 @@ _LENGTHS: Final[dict[int, int]] = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_U
 _BEGIN_HEAD: Final = frame(HEADERS, END_HEADERS, 0, BEGIN)[:5]
 _SUCCESS_HEAD: Final = frame(HEADERS, END_HEADERS | END_STREAM, 0, SUCCESS)[:5]
 """The frames of the usual headers, up to the number of their stream."""
-_GREETING: Final = frame(
-    SETTINGS, 0, 0,
-    struct.pack(">HIHI", MAX_CONCURRENT_STREAMS, STREAMS_MAX, MAX_HEADER_LIST_SIZE, LIST_BYTES_MAX),
-) + frame(WINDOW_UPDATE, 0, 0, (WINDOW_BYTES - STREAM_WINDOW_BYTES).to_bytes(4, "big"))
+
+
+def _greeting(streams_max: int) -> bytes:
+    limits = struct.pack(">HIHI", MAX_CONCURRENT_STREAMS, streams_max, MAX_HEADER_LIST_SIZE, LIST_BYTES_MAX)
+    room = (WINDOW_BYTES - STREAM_WINDOW_BYTES).to_bytes(4, "big")
+    return frame(SETTINGS, 0, 0, limits) + frame(WINDOW_UPDATE, 0, 0, room)
 
 
 class NotHttp2(Exception):
@@ -266,6 +268,7 @@ class Connection:
         "_requests",
         "_requests_at",
         "_stream_window",
+        "_streams_max",
         "_strikes",
         "_stuck",
         "_unsent",
@@ -277,9 +280,10 @@ class Connection:
         "postponed",
     )
 
-    def __init__(self, overloaded: str = TOO_MANY_REQUESTS) -> None:
+    def __init__(self, overloaded: str = TOO_MANY_REQUESTS, streams_max: int = STREAMS_MAX) -> None:
         """``overloaded`` is the text for calls beyond ``HELD_BYTES_MAX``."""
         self._overloaded: Final = overloaded
+        self._streams_max: Final = streams_max
         self._in = b""
         """A frame that is not complete."""
         self.is_greeted = False
@@ -391,7 +395,7 @@ class Connection:
                 return events
             self.is_greeted, at = True, len(PREFACE)
             self._chores_s = now
-            self._put(_GREETING)
+            self._put(_greeting(self._streams_max))
         while at + HEAD_BYTES <= end:
             length = data[at] << 16 | data[at + 1] << 8 | data[at + 2]
             if length > FRAME_BYTES_MAX:
@@ -592,7 +596,7 @@ class Connection:
                 self._spend(1)
                 self._reset(stream, PROTOCOL_ERROR)
                 return
-        if len(self._calls) >= STREAMS_MAX or self._last_taken >= 0:
+        if len(self._calls) >= self._streams_max or self._last_taken >= 0:
             self._spend(1)
             self._reset(stream, REFUSED_STREAM)  # The client knows that it can call again.
             return

@@ -75,13 +75,14 @@ class Service(msgspec.Struct, omit_defaults=True):
         return f"/{PACKAGE}.{self.name}Service/{camel(method.name)}"
 
 
-class Schema(msgspec.Struct):
+class Schema(msgspec.Struct, omit_defaults=True):
     """The whole API."""
 
     services: list[Service]
     messages: dict[str, Message]
     errors: dict[str, str]
     """Each kind of error, with the more general kind that it belongs to; empty if there is none."""
+    error_docs: dict[str, str] = {}
 
 
 def camel(name: str) -> str:

@@ -5,7 +5,9 @@ A new task and cancel scope would cost as much as the call itself, so both serve
 
 from __future__ import annotations
 
+import math
 from collections import deque
+from operator import itemgetter
 from typing import Any, Final
 
 import trio
@@ -27,6 +29,9 @@ SLICE_CALLS: Final = 512
 MESSAGE_BYTES: Final = 256 * 1024
 Request: Final = class_of("SessionServiceBatchRequest")
 _Response: Final = class_of("SessionServiceBatchResponse")
+_Result = tuple[int, bytes, dict[str, Any] | None]
+"""A call's id, and its response or its error."""
+_id_of: Final = itemgetter(0)
 
 
 class _Call:
@@ -60,6 +65,8 @@ class Batch:
         self._bytes = 0
         self._lanes: Final = (_Lane(BYTES_MAX // CALL_BYTES), _Lane(READS_MAX))
         self._response, self._response_bytes = _Response(), 0
+        self._written: list[_Result] = []
+        """The results of writes, until they are put in order."""
         self._sender: Final = trio.lowlevel.ParkingLot()
         self._has_ended = False
 
@@ -67,10 +74,27 @@ class Batch:
         """Serves until the program sends no more, and all its calls have ended."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._receive, first, nursery)
-            while self._calls or not self._has_ended:
-                await self._sender.park()
+            while self._calls or self._written or self._response_bytes or not self._has_ended:
+                if not self._written and not self._response_bytes:
+                    await self._sender.park()
+                await self._answer_writes()
                 self._send()
             nursery.cancel_scope.cancel()
+
+    async def _answer_writes(self) -> None:
+        """Answers the writes to a partition in the order in which they took effect, if their ids ascend.
+
+        trio runs the tasks that it wakes together in any order. One pass later, all of them have their
+        results here. Results of that later pass may still lack earlier ones, so they wait for the next."""
+        ripe, self._written = self._written, []
+        if ripe and self._calls:
+            await trio.lowlevel.checkpoint()
+        bound = min(map(_id_of, self._written), default=math.inf)
+        for result in sorted(ripe, key=_id_of):
+            if _id_of(result) < bound:
+                self._answer(*result)
+            else:
+                self._written.append(result)
 
     async def _receive(self, request: Any, nursery: trio.Nursery) -> None:
         while True:
@@ -146,7 +170,12 @@ class Batch:
         del self._calls[call.id]
         self._bytes -= len(call.request) + CALL_BYTES
         call.request = b""
-        self._answer(call.id, response, error)
+        if call.invoker.is_read:
+            self._answer(call.id, response, error)
+        else:
+            if not self._written:
+                self._sender.unpark()
+            self._written.append((call.id, response, error))
 
     def _answer(self, id: int, response: bytes, error: dict[str, Any] | None) -> None:
         if not self._response_bytes:

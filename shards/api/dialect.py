@@ -9,7 +9,7 @@ from typing import Final
 from quorate.shards.api.errors import error_of, failure_of
 from quorate.shards.api.invoking import METHODS, invoker_of
 from quorate.shards.api.messages import SCHEMA
-from quorate.shards.api.service import OPEN
+from quorate.shards.api.service import OPEN, STREAMS_MAX
 from quorate.shards.serving.dialect import Dialect
 
 NO_HTTP: Final = b"This port serves Quorate's API quorate.v1 over gRPC only. Use a client of gRPC.\n"
@@ -28,4 +28,5 @@ API: Final = Dialect(
     "gRPC", stopped="the service is stopping", overloaded="this connection has too many requests under way",
     urgent=(OPEN,), weigh=lambda path, message: (_entries(path.decode()), False),
     refuse=lambda denial: failure_of(error_of(denial)), no_http=NO_HTTP,
+    streams_max=STREAMS_MAX + 8192,  # The rest is room for calls that the service refuses with a reason.
 )

@@ -24,6 +24,7 @@ EXPECTED: Final = (QuorateError, TypeError, ValueError, LookupError, DecodeError
 """What handles and conversions raise. Anything else is a bug."""
 TEXT_CHARS_MAX: Final = 400
 """Clients of gRPC limit the size of trailers."""
+_NO_SESSION: Final = "the session has ended, or a balancer has sent this call to another node; open another"
 _STATUS: Final = {
     "InvalidArgument": Status.INVALID_ARGUMENT, "TooLarge": Status.INVALID_ARGUMENT,
     "BadPosition": Status.INVALID_ARGUMENT, "NotFound": Status.NOT_FOUND, "Cancelled": Status.CANCELLED,
@@ -64,7 +65,7 @@ def described(error: BaseException) -> dict[str, Any]:
     """The fields of an ``Error``."""
     text = str(error)[:TEXT_CHARS_MAX]
     if isinstance(error, ClientClosed):  # The call was not sent.
-        return {"kind": "SessionLost", "message": "the session has ended; open another", "retry": Retry.SAFE}
+        return {"kind": "SessionLost", "message": _NO_SESSION, "retry": Retry.SAFE}
     if isinstance(error, LookupError):
         return {"kind": "NotFound", "message": f"not found: {text}", "retry": Retry.NEVER}
     if not isinstance(error, QuorateError):

@@ -23,6 +23,8 @@ MEMBERS_MAX: Final = 16_384
 """The most members of a list in a request."""
 ABSENT: Final[Any] = object()
 """A missing value, since None is a value."""
+CREATION: Final = "creation"
+"""The position of a watch whose primitive does not exist yet."""
 _UNREADABLE: Final = b"\xd8\x18\x5a"
 """CBOR's tag 24, before bytes with a length of 32 bits."""
 _Type: Final = descriptor_pb2.FieldDescriptorProto
@@ -155,11 +157,16 @@ def _only(name: str, given: dict[str, Any]) -> Any:
     return given.popitem()[1]
 
 
+def position_of(text: str) -> Position | None:
+    """Raises BadPosition."""
+    return None if text in ("", CREATION) else Position.parse(text)
+
+
 def _level(
     linearizable: bool = True, sequential: bool = False, causal: str | None = None, stale: Any = ABSENT
 ) -> ReadLevel:
     if causal is not None:
-        return Causal(Position.parse(causal.partition("+")[0]) if causal else None)
+        return Causal(position_of(causal.partition("+")[0]))
     if stale is not ABSENT:
         return SEQUENTIAL if stale is None else Stale(stale)
     return SEQUENTIAL if sequential else LINEARIZABLE

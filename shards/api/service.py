@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable
-from contextlib import AbstractAsyncContextManager, aclosing, nullcontext
+from collections import Counter
+from collections.abc import AsyncGenerator, Awaitable, Callable, Hashable, Iterator
+from contextlib import AbstractAsyncContextManager, aclosing, contextmanager, nullcontext
 from functools import partial
 from typing import Any, Final, NamedTuple, Protocol
 
@@ -37,6 +38,8 @@ OPEN: Final = b"/quorate.v1.SessionService/Open"
 BATCH: Final = b"/quorate.v1.SessionService/Batch"
 TIMEOUT_S: Final = 10.0
 SESSIONS_MAX: Final = 1000
+STREAMS_MAX: Final = 32_768
+"""The watches, listings and taking calls that one connection may have under way."""
 
 
 class Login(NamedTuple):
@@ -72,6 +75,8 @@ class Service:
         self._sessions_max: Final = sessions_max
         self.sessions: Final[dict[Hashable, Session]] = {}
         """By id; those for calls without a session by a tuple of their caller."""
+        self._streams: Final[Counter[int]] = Counter()
+        """By connection."""
         self._opening: Final = trio.Lock()
         self._watch: Final = partial(watch, Stalls())
         self.unary: Final[dict[bytes, Unary]] = standard.unary(place.trouble)
@@ -197,8 +202,20 @@ class Service:
         request = invoker.parse(await _first(exchange))
         session = await self._session(caller, invoker.session_id(request))
         serve = self._watch if invoker.kind == "watching" else _take if invoker.kind == "taking" else _list
-        with session.used():
+        with session.used(), self._counted(exchange.peer.connection):
             await serve(invoker, session, request, exchange)
+
+    @contextmanager
+    def _counted(self, connection: int) -> Iterator[None]:
+        if self._streams[connection] >= STREAMS_MAX:
+            raise Overloaded(f"the client already has {STREAMS_MAX} watches and listings; close some")
+        self._streams[connection] += 1
+        try:
+            yield
+        finally:
+            self._streams[connection] -= 1
+            if not self._streams[connection]:
+                del self._streams[connection]
 
 
 async def _first(exchange: Exchange) -> bytes:

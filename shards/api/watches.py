@@ -1,7 +1,8 @@
 """Sends the events of a watch as fast as the program reads them, each with a position to continue from.
 
 One change of an etcd key space can be many events, between which Python has no position. ``POSITION+N`` then
-stands for N events after that position.
+stands for N events after that position. A primitive that does not exist has no position either. ``CREATION``
+then stands for the moment before its first event.
 
 An open watch buffers some MiB while its program does not read, and a connection may have thousands. So only a
 few stalled watches stay open. The others close, and continue at their position when the program reads again.
@@ -9,6 +10,7 @@ few stalled watches stay open. The others close, and continue at their position 
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any, Final
 
 import trio
@@ -16,6 +18,7 @@ import trio
 from quorate.primitives.errors import BadPosition, Unavailable, WatchOverflow
 from quorate.primitives.wire.position import Position
 from quorate.shards.api.invoking import Invoker
+from quorate.shards.api.messages import CREATION, position_of
 from quorate.shards.api.sessions import Session
 from quorate.shards.serving.methods import UNREAD_BYTES_MAX, Exchange, Pace
 
@@ -52,25 +55,33 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
     text, _, number = options.pop("position", "").partition("+")
     if number and not (text and number.isdecimal()):
         raise BadPosition("this text is not a position: start without a position")
-    position, sent = Position.parse(text) if text else None, int(number or 0)
+    position, sent = position_of(text), int(number or 0)
+    is_missing = text == CREATION
     pace = Pace()
     # The second client may begin at a replica that lacks what the session has already seen.
-    is_from_now = position is None and not options.get("initial") and "revision" not in options
+    is_from_now = not text and not options.get("initial") and "revision" not in options
     known = await invoker.owner(session, request).position() if is_from_now else None
 
     def send(event: Any) -> None:
-        shown = None if position is None else f"{position}+{sent}" if sent else str(position)
-        exchange.send(invoker.response(session, event, position=shown))
+        shown = str(position) if position else CREATION if is_missing else None
+        exchange.send(invoker.response(session, event, position=f"{shown}+{sent}" if sent else shown))
 
     while True:
         try:
             async with handle.watch(**options, position=position, progress=True) as events:
+                if is_missing and position is None and (now := events.position) is not None:
+                    position = replace(now, marks=(0,) * now.partitions)  # It was created meanwhile.
+                    continue
                 position, seen = position or events.position, 0
                 if known and position and _lags(position, known):
                     position = position.merged(known)
                     continue
+                may_create = position is None and not events.is_listing and "revision" not in options
+                # The event that ends an empty listing must come before a position does.
+                is_missing = may_create and not options.get("initial")
                 send(None)
                 async for event in events:
+                    is_missing = may_create
                     if position is not None and exchange.unsent_bytes > UNREAD_BYTES_MAX:
                         break  # Other streams crowd the connection. The event comes again.
                     is_change = event.kind != "progress"
@@ -79,7 +90,7 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
                         continue
                     if (now := events.position) is not None:
                         position, seen = now, 0
-                    sent = 0 if position is None else seen  # A listing has nothing to count from.
+                    sent = seen if position or is_missing else 0  # A listing has nothing to count from.
                     send(event if is_change or wants_progress else None)
                     await pace.keep(exchange)
                     if position is None:  # A listing cannot continue.
@@ -87,7 +98,7 @@ async def watch(stalls: Stalls, invoker: Invoker, session: Session, request: Any
                     elif not await stalls.wait_for_reader(exchange):
                         break
         except (WatchOverflow, Unavailable) as error:
-            if position is None or type(error) not in (WatchOverflow, Unavailable):
+            if not (position or is_missing) or type(error) not in (WatchOverflow, Unavailable):
                 raise
         options = {name: one for name, one in options.items() if name not in ("initial", "revision")}
         event = events = None  # They may be large, and the wait long.

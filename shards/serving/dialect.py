@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from quorate.router.grpc.connection import STREAMS_MAX
 from quorate.shards.access.standing import Denial
 from quorate.shards.serving.calls import Failure
 
@@ -16,7 +17,7 @@ class Dialect:
         self, name: str, *, stopped: str, overloaded: str, urgent: tuple[bytes, ...],
         weigh: Callable[[bytes, bytes], tuple[int, bool]], refuse: Callable[[Denial], Failure],
         check: Callable[[bytes, bytes], None] | None = None, direct_read: bytes = b"", no_http: bytes = b"",
-        may_use_tls_1_2: bool = False, has_silent_streams: bool = False,
+        may_use_tls_1_2: bool = False, has_silent_streams: bool = False, streams_max: int = STREAMS_MAX,
     ) -> None:
         self.name: Final = name
         """For the log: "the port for NAME"."""
@@ -41,3 +42,5 @@ class Dialect:
         """Whether the node's setting for that version applies."""
         self.has_silent_streams: Final = has_silent_streams
         """Whether clients open streams long before their first request."""
+        self.streams_max: Final = streams_max
+        """HTTP/2's limit for the calls of a connection. Clients hold further calls back in silence."""

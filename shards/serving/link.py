@@ -107,7 +107,7 @@ class Link:
     ) -> None:
         """``direct`` has the methods that need no task."""
         self.wire: Final = wire
-        self.connection: Final = Connection(dialect.overloaded)
+        self.connection: Final = Connection(dialect.overloaded, dialect.streams_max)
         self.dialect: Final = dialect
         self.connection.restrict(UNAUTHENTICATED_CALL_BYTES_MAX)
         self.is_admitted = False

@@ -12,6 +12,16 @@ from quorate.ops.cli.program import Parameter
 from quorate.shards.process.tuning import GC_THRESHOLDS
 
 
+def _ignore_signals_of_the_program() -> None:
+    """Terminals, init programs and systemd send a program's signals to its children, too. The program may
+    only reload its settings then, and must keep its locks."""
+    names = ("SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGALRM", "SIGVTALRM", "SIGPROF", "SIGPWR")
+    named = {getattr(signal, name) for name in names if hasattr(signal, name)}
+    for number in signal.valid_signals():
+        if number in named or number >= getattr(signal, "SIGRTMIN", signal.NSIG):
+            signal.signal(number, signal.SIG_IGN)
+
+
 def proxy(
     *, listen: Annotated[str, Parameter(metavar="HOST:PORT|unix:PATH")] = "127.0.0.1:7390",
     secret_file: GivenFileName | None = None, child: Flag = False,
@@ -34,7 +44,8 @@ def proxy(
         File with the secret; created if it is missing. Default: $QUORATE_PROXY_SECRET, or the file that
         $QUORATE_PROXY_SECRET_FILE names.
     child
-        For client libraries: ignore Ctrl-C, and stop when standard input is closed and no session is left.
+        For client libraries: ignore signals other than TERM, and stop when standard input is closed and no
+        session is left.
     url
         Address of the cluster. Default: $QUORATE_URL, or quorate://127.0.0.1:7400.
     context
@@ -50,9 +61,8 @@ def proxy(
     log_level
         The lowest level that is logged. Default: info, or warning with --child.
     """
-    if child:  # The terminal sends these to the program, too. Java only prints its threads at QUIT.
-        signal.signal(signal.SIGINT, signal.SIG_IGN)
-        signal.signal(signal.SIGQUIT, signal.SIG_IGN)
+    if child:
+        _ignore_signals_of_the_program()
     gc.set_threshold(*GC_THRESHOLDS)  # It shortens the imports, too.
     import trio
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from quorate.router.languages.generator import rules
 from quorate.router.languages.generator.specification import commented
 from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
 
@@ -93,7 +94,9 @@ class _Writer:
             text += f"\n\nOptions: {', '.join(notes)}."
         text = re.sub(rf"\b({'|'.join(self._schema.errors)})\b", r"[Err\1]", text.replace("`", ""))
         text = re.sub(r"\binfinity\b|\bInfinite\b", "[Forever]", text).replace(" in seconds", "")
-        if name and re.match(r"(An?|The|One|Like) ", text):
+        if name.endswith(":"):
+            text = f"{name} {text[0].lower()}{text[1:]}"
+        elif name and re.match(r"(An?|The|One|Like) ", text):
             text = f"{name} is {text[0].lower()}{text[1:]}"
         elif name:
             is_verb = re.match(r"[A-Z][a-z]+s\b", text) and name not in map(_public, self._services)
@@ -226,8 +229,8 @@ class _Writer:
             )
         errors = sorted(self._schema.errors.items())
         for kind, parent in errors:
-            family = f"[Err{parent}]" if parent else "[Error]"
-            yield f'// Err{kind} is a kind of {family}.\nconst Err{kind} Kind = "{kind}"\n'
+            text = self._schema.error_docs[kind] + f" It is a kind of {parent}." * bool(parent)
+            yield self._doc(f"Err{kind}:", text) + f'const Err{kind} Kind = "{kind}"\n'
         cases = "".join(f"case Err{kind}:\n\treturn Err{parent}\n" for kind, parent in errors if parent)
         yield _block("func (k Kind) parent() Kind", [f"switch k {{\n{cases}}}", 'return ""'])
 
@@ -283,11 +286,15 @@ class _Writer:
         flags = {
             "reads": any(one.name == "read" for one in fields), "takes": method.kind == "taking",
             "pulls": method.kind == "pulling", "ends": has_grants and method.name in _ENDING,
+            "lists": method.kind == "listing", "byBytes": service.name in rules.BY_BYTES,
         }
         parts = [f'path: "{service.path(method)}"', *(f"{flag}: true" for flag in flags if flags[flag])]
         parts += [f"splits: {one.number}" for one in fields if one.name == method.splits]
         parts += [f"position: {one.number}" for one in self._messages[method.response].fields[1:2]]
         parts += [f"options: {_table(_optional(fields))}"] * bool(_optional(fields))
+        if found := rules.comparison(self._schema, service, method):
+            reader = f"&method{service.name}_{camel(found.reader.name)}"
+            parts.append(f"compares: &comparison{{{reader}, {found.within}, {found.key}, {found.value}}}")
         return f"var method{service.name}_{camel(method.name)} = method{{{', '.join(parts)}}}\n"
 
     def _method(self, service: Service, method: Method) -> Iterator[str]:

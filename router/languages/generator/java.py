@@ -9,6 +9,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from quorate.router.blocking.order import ALONE, kind_of
+from quorate.router.languages.generator import rules
 from quorate.router.languages.generator.specification import commented
 from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
 
@@ -32,6 +34,7 @@ RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
 ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail"})
 """Methods of grants after which the program no longer holds them."""
 
+_TIMED_OUT: Final = "The time limit is over. The error says whether the call may have taken effect."
 _COMPUTE: Final = """\
 /**
  * Stores the function's result, and returns it. The function gets the present value, or null if there is
@@ -152,9 +155,11 @@ def _block(head: str, *members: str) -> str:
 
 class _Writer:
     def __init__(self, schema: Schema) -> None:
+        self.schema: Final = schema
         self.messages: Final = schema.messages
         self.services: Final = {one.name: one for one in schema.services if one.target}
         self.errors: Final = schema.errors | {"TimedOut": "Cancelled"}
+        self.error_docs: Final = schema.error_docs | {"TimedOut": _TIMED_OUT}
         self.options: Final[dict[str, set[str]]] = {}
         """The types that each option has in the methods written so far."""
 
@@ -168,7 +173,7 @@ class _Writer:
                 yield "events" if message.role == "event" else "records", name, self.record(message)
         for kind, parent in self.errors.items():
             name = _exception(kind)
-            yield "errors", name, f"/** An error of the kind {{@code {kind}}}. */\n" + _block(
+            yield "errors", name, self.doc(self.error_docs[kind]) + _block(
                 f"public class {name} extends {_exception(parent)}",
                 "private static final long serialVersionUID = 1;", "/** Makes one, as for a test. */\n"
                 + _block(f"public {name}(String message, Retry retry)", f'this("{kind}", message, retry);'),
@@ -336,6 +341,14 @@ class _Writer:
         )
         chain = [f'new Request(target, "{service.path(method)}", Request.Mode.{mode}, options)']
         chain += [self.argument(one, method.splits) for one in fields]
+        turn = kind_of(service.opener, method.name)
+        if service.opener and method.kind in ("plain", "taking") and turn != ALONE:
+            chain.append(f".turn(Order.Turn.{turn.upper()})")
+        if found := rules.comparison(self.schema, service, method):
+            level = next(one for one in self.messages[found.reader.request].fields if one.name == "read")
+            lists = str(found.reader.kind == "listing").lower()
+            reader = f'new Comparison.Reader("{service.path(found.reader)}", {level.number}, {lists})'
+            chain.append(f".compares(v, {found.within}, {found.key}, {found.value},\n        {reader})")
         if service.target == "HeldTarget":
             chain += [
                 f".ends(List.of({service.name}.this))" * (method.name in ENDING),

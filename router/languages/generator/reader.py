@@ -122,7 +122,8 @@ class Reader:
             for name, kind in sorted(self._classes.items())
             if isinstance(kind, type) and QuorateError in kind.__mro__[1:] and ".primitives." in home(kind)
         }
-        return Schema(self._services, self._messages, errors | rules.ERRORS)
+        docs = {name: comment(ast.get_docstring(_node(self._classes[name]))) for name in errors}
+        return Schema(self._services, self._messages, errors | rules.ERRORS, docs | rules.ERROR_DOCS)
 
     # --- Services -------------------------------------------------------------------------------------
 

@@ -3,9 +3,9 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, NamedTuple
 
-from quorate.router.languages.schema import Field, Message, Method, Service
+from quorate.router.languages.schema import Field, Message, Method, Schema, Service
 
 LEFT_OUT: Final = {
     "compute": "it takes a function, so each client has its own",
@@ -36,6 +36,16 @@ SPLITS: Final = frozenset({
     "submit_many", "complete_many",
 })
 """Methods whose list may be divided, since they are not atomic anyway."""
+
+COMPARES: Final = {
+    "Map.compare_and_set": "get", "Map.remove": "get", "SortedMap.compare_and_set": "get",
+    "SortedMap.remove": "get", "Value.compare_and_set": "get", "Kv.transact": "get", "List.index": "slice",
+    "List.remove": "slice", "Multimap.contains": "values", "Multimap.remove": "values",
+}
+"""Methods that look for a value, each with the method that reads the candidates. The service compares bytes,
+and only a client knows that other bytes are the same value of its type. So it looks for these itself."""
+BY_BYTES: Final = ("Multimap",)
+"""Types that tell values apart by their bytes, as all types do with keys."""
 
 VALUE_TYPES: Final = "[VMR]"
 """A pattern for the type variables of values. The API has one type for all values."""
@@ -110,6 +120,24 @@ ERRORS: Final = {
     "Unauthenticated": "PermissionDenied",
 }
 """Kinds of errors for which Python has built-in exceptions, or none."""
+ERROR_DOCS: Final = {
+    "InvalidArgument": "An argument, value or setting is wrong, as the text says. The call took no effect.",
+    "NotFound": "The element, entry or node that the call needs does not exist. The call took no effect.",
+    "Cancelled": "The caller gave up. The error says whether the call may have taken effect.",
+    "Failed": "The call failed for a reason that has no kind of its own. The text gives it.",
+    "Unauthenticated": "The secret, token or certificate is missing, wrong or no longer valid.",
+    "ClientClosed": "The client is closed. Open another one.",
+    "Compacted": (
+        "The history no longer reaches back to the position, or to the revision of a key space. Begin a new "
+        "watch with a listing, or read a later revision."
+    ),
+    "NotApplied": "No step of the transaction took effect, since one failed or its condition did not hold.",
+    "Unreadable": (
+        "A stored key or value does not fit the program's type. The call itself took effect, and the error "
+        "has the stored bytes."
+    ),
+}
+"""The descriptions of those, and of errors whose docstrings describe Python."""
 
 SESSION: Final = Field("session", "str", doc="From SessionService.Open. Calls that hold nothing need none.")
 UNTIL: Final = "The program may rely on it until its own clock shows this time, in microseconds."
@@ -186,3 +214,28 @@ SESSIONS: Final = Service("Session", "", [
         "the error Cancelled."
     )),
 ], doc="Sessions. Everything that a program holds ends with its session.")
+
+
+class Comparison(NamedTuple):
+    """Where the request of a method in ``COMPARES`` has the value that it looks for."""
+
+    reader: Method
+    within: int
+    """The list whose members have the next two fields; 0 if the request itself has them."""
+    key: int
+    """0 if there is none. In the reader's request, the key follows the target."""
+    value: int
+
+
+def comparison(schema: Schema, service: Service, method: Method) -> Comparison | None:
+    """None for other methods."""
+    reader = COMPARES.get(f"{service.name}.{method.name}")
+    if reader is None:
+        return None
+    fields = schema.messages[method.request].fields
+    checks = next((one for one in fields if one.name == "checks"), None)
+    numbers = {one.name: one.number for one in (schema.messages[checks.type].fields if checks else fields)}
+    return Comparison(
+        next(one for one in service.methods if one.name == reader), checks.number if checks else 0,
+        numbers.get("key", 0), numbers.get("old") or numbers["value"],
+    )

@@ -32,6 +32,7 @@ _KINDS: Final = {
     "watching": "The first response has no event: the watch has begun. Later ones may have only a position.",
 }
 _UNITS: Final = {"key": "CBOR: a text, bytes or an integer.", "value": "CBOR.", "seconds": "In seconds."}
+_DOCS: Final = ("doc", "error_docs")
 _LABELS: Final = {"one": "", "optional": "optional ", "list": "repeated ", "dict": "repeated "}
 
 
@@ -59,9 +60,9 @@ def _promises(schema: Schema) -> Iterator[str]:
 
 def files(schema: Schema) -> dict[Path, str]:
     """The text of each file."""
-    parts = [HEAD, *map(_service, schema.services), *map(_message, schema.messages.values())]
+    parts = [HEAD, _errors(schema), *map(_service, schema.services), *map(_message, schema.messages.values())]
     bare = json.loads(
-        msgspec.json.encode(schema), object_hook=lambda one: {k: v for k, v in one.items() if k != "doc"}
+        msgspec.json.encode(schema), object_hook=lambda one: {k: v for k, v in one.items() if k not in _DOCS}
     )
     return {PROTO: "\n".join(parts), FILE: json.dumps(bare).replace('}, {"name', '},\n{"name') + "\n"}
 
@@ -73,6 +74,14 @@ def commented(text: str, prefix: str, width: int = 110) -> str:
         for part in text.split("\n\n") if part.strip()
     )
     return f"{prefix.rstrip()}\n".join(f"{part}\n" for part in paragraphs)
+
+
+def _errors(schema: Schema) -> str:
+    kinds = (
+        f"{kind}{f' (a kind of {parent})' if parent else ''}: {schema.error_docs[kind]}"
+        for kind, parent in sorted(schema.errors.items())
+    )
+    return commented("\n\n".join(("The kinds of the message Error:", *kinds)), "// ")
 
 
 def _service(service: Service) -> str:

@@ -32,8 +32,10 @@ type parameter struct {
 type method struct {
 	path                      string
 	reads, takes, pulls, ends bool
-	splits, position          int // The fields of a list that may be divided, and of a watch's position.
+	lists, byBytes            bool // The latter: its primitive tells values apart by their bytes.
+	splits, position          int  // The fields of a list that may be divided, and of a watch's position.
 	options                   []parameter
+	compares                  *comparison // Nil unless it looks for a value.
 }
 
 func putOptions(w *writer, of string, parameters []parameter, options []Option) {
@@ -49,7 +51,9 @@ func putOptions(w *writer, of string, parameters []parameter, options []Option) 
 
 func putOption(w *writer, n int, kind string, value any) bool {
 	switch it := reflect.ValueOf(value); {
-	case kind == "key" || kind == "value":
+	case kind == "key":
+		putKey(w, n, value)
+	case kind == "value":
 		putValue(w, n, value)
 	case kind == "int" && it.CanInt():
 		putInt(w, n, it.Int())
@@ -127,6 +131,10 @@ var errNoResult = failure(ErrNotApplied, RetryNever, "the step has no result: se
 func newStep[T any](h *handle, m *method, options []Option, get func(field, *T)) *Step[T] {
 	s := &Step[T]{request: request{link: h.link, lease: h.lease, method: m}, get: get}
 	s.data, s.err, s.outcome.err = make([]byte, 0, len(h.target)+64), h.refused, errNoResult
+	s.earlier = m.byBytes || h.link != nil && h.link.EarlierForms
+	if m.compares != nil {
+		s.types = map[string]reflect.Type{}
+	}
 	if h.lease != nil {
 		s.leases = []*Lease{h.lease}
 	}
@@ -162,16 +170,25 @@ func (s *Step[T]) find(ctx context.Context) (T, bool, error) {
 }
 
 func (s *Step[T]) run(ctx context.Context) (T, error) {
-	if s.reset(nil); s.err != nil {
-		return s.result, s.err
+	s.reset(nil)
+	err := s.err
+	if err == nil && len(s.types) > 0 {
+		err = s.compare(ctx)
+	} else if err == nil {
+		err = s.call(ctx, s.data)
 	}
-	parts := []part{{data: s.data}}
+	return s.result, err
+}
+
+// call sends a request, in parts if it has a long list.
+func (s *Step[T]) call(ctx context.Context, data []byte) error {
+	parts := []part{{data: data}}
 	if s.method.splits != 0 && len(s.data) > partMembers {
 		parts = s.split()
 	}
 	for _, p := range parts {
 		if len(p.data) > requestBytesMax {
-			return s.result, tooLarge(p.data)
+			return tooLarge(p.data)
 		}
 	}
 	var failed error
@@ -195,7 +212,7 @@ func (s *Step[T]) run(ctx context.Context) (T, error) {
 			}
 		}
 	}
-	return s.result, cmp.Or(failed, s.outcome.err)
+	return cmp.Or(failed, s.outcome.err)
 }
 
 func tooLarge(data []byte) error {
@@ -277,14 +294,19 @@ func (h *Client) Transact(ctx context.Context, steps ...AnyStep) error {
 	})
 	for i, step := range steps {
 		r, start := step.reset(errNoResult), len(all.data)
-		if all.fail(r.err); r.link != h.link {
+		if r.link != h.link {
 			all.fail(invalid("step %d belongs to another client", i+1))
 		}
 		if slices.ContainsFunc(r.leases, func(l *Lease) bool { return l.session.ctx.Err() != nil }) {
 			all.fail(&Error{Kind: ErrNotApplied, Retry: RetryNever, Index: int64(i), Message: errUnsent.Message})
 		}
+		if all.err != nil {
+			continue
+		}
+		data, err := r.asStep(ctx)
+		all.fail(err)
 		putStr(&all.writer, callMethod, r.method.path)
-		putBytes(&all.writer, callRequest, r.data)
+		putBytes(&all.writer, callRequest, data)
 		all.enclose(transactRequestSteps, start)
 		all.steps, all.leases = append(all.steps, r), append(all.leases, r.leases...)
 	}

@@ -56,6 +56,9 @@ type Config struct {
 	PlaintextToken bool
 	// For quorates+grpc. Default: the URL's ca, cert and key, or QUORATE_TLS_CA, _CERT and _KEY.
 	TLS *tls.Config
+	// Writes UUIDs, decimals, durations and sets in Go's own forms: bytes, nanoseconds and maps. Set it while
+	// programs with a client from before release 1.0 read these values, since they know no other forms.
+	EarlierForms bool
 }
 
 // State describes a client's link to the cluster.
@@ -155,6 +158,9 @@ func (l *link) keep() {
 				delay = delayMin
 			}
 			l.lostAt = time.Now()
+			if l.ctx.Err() == nil {
+				l.child.kill() // It may be frozen, and it holds nothing that the program may still use.
+			}
 		}
 		if delay = backOff(l.ctx, delay); l.ctx.Err() != nil {
 			break
@@ -202,8 +208,9 @@ func (l *link) open(ctx context.Context) (*session, error) {
 	patience := max(2*time.Second, 10*time.Second/time.Duration(max(1, len(l.addresses))))
 	s.expiry = time.AfterFunc(patience, func() { s.cancel(errors.New("the service did not answer in time")) })
 	defer context.AfterFunc(ctx, func() { s.cancel(nil) })()
-	if err := s.open(); err != nil && s.id == "" {
+	if err := s.open(); err != nil && (s.id == "" || s.ctx.Err() == nil) {
 		defer s.disconnect()
+		l.child.kill()
 		return nil, fmt.Errorf("%s: %w%s", l.address, cmp.Or(context.Cause(s.ctx), err), l.hint(err))
 	} else if err != nil { // The service has answered, but so late that the session is over.
 		s.disconnect()

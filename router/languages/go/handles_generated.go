@@ -32,7 +32,7 @@ func (h *Client) Exists(ctx context.Context, name string, options ...Option) (bo
 	return s.run(ctx)
 }
 
-var methodClient_Primitives = method{path: "/quorate.v1.ClientService/Primitives", options: []parameter{{"WithPrefix", 2, "str"}, {"WithType", 3, "str"}, {"WithNamespace", 4, "str"}, {"WithTogether", 5, "str"}}}
+var methodClient_Primitives = method{path: "/quorate.v1.ClientService/Primitives", lists: true, options: []parameter{{"WithPrefix", 2, "str"}, {"WithType", 3, "str"}, {"WithNamespace", 4, "str"}, {"WithTogether", 5, "str"}}}
 
 // Primitives lists primitives, ordered by name. Each item has Name, WithType, Created (a revision) and
 // WithPartitions.
@@ -52,7 +52,7 @@ func (h *Client) Primitives(ctx context.Context, options ...Option) iter.Seq2[Li
 	return s.list(ctx)
 }
 
-var methodClient_Namespaces = method{path: "/quorate.v1.ClientService/Namespaces"}
+var methodClient_Namespaces = method{path: "/quorate.v1.ClientService/Namespaces", lists: true}
 
 // Namespaces lists the namespaces that have primitives, ordered by name. Each item has Name, which is empty
 // for the default namespace, and Primitives, their number. That may be off while slots move.
@@ -333,7 +333,7 @@ func (h Map[K, V]) Replace(ctx context.Context, key K, value V, revision int64, 
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}}}
+var methodMap_CompareAndSet = method{path: "/quorate.v1.MapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}}, compares: &comparison{&methodMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [Map.CompareAndSet] as a step.
 func (h MapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -355,7 +355,7 @@ func (h Map[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V, optio
 	return h.Step().CompareAndSet(key, old, new, options...).run(ctx)
 }
 
-var methodMap_Remove = method{path: "/quorate.v1.MapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}}
+var methodMap_Remove = method{path: "/quorate.v1.MapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}, compares: &comparison{&methodMap_Get, 0, 2, 4}}
 
 // Remove is [Map.Remove] as a step.
 func (h MapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
@@ -561,7 +561,7 @@ func (h Map[K, V]) PutMany(ctx context.Context, items map[K]V, options ...Option
 	return h.Step().PutMany(items, options...).do(ctx)
 }
 
-var methodMap_Items = method{path: "/quorate.v1.MapService/Items", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodMap_Items = method{path: "/quorate.v1.MapService/Items", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Items iterates over keys and values, in no particular order. Each page of up to 1,000 entries and 256 KiB
 // of one partition is read at one moment. An entry that exists throughout comes exactly once; one that is put
@@ -573,7 +573,7 @@ func (h Map[K, V]) Items(ctx context.Context, options ...Option) iter.Seq2[Pair[
 	return s.list(ctx)
 }
 
-var methodMap_Keys = method{path: "/quorate.v1.MapService/Keys", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodMap_Keys = method{path: "/quorate.v1.MapService/Keys", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Keys iterates over the keys; see Items.
 //
@@ -583,7 +583,7 @@ func (h Map[K, V]) Keys(ctx context.Context, options ...Option) iter.Seq2[K, err
 	return s.list(ctx)
 }
 
-var methodMap_Values = method{path: "/quorate.v1.MapService/Values", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodMap_Values = method{path: "/quorate.v1.MapService/Values", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Values iterates over the values; see Items.
 //
@@ -1215,7 +1215,7 @@ func (h Value[V]) Replace(ctx context.Context, value V, revision int64, options 
 	return h.Step().Replace(value, revision, options...).run(ctx)
 }
 
-var methodValue_CompareAndSet = method{path: "/quorate.v1.ValueService/CompareAndSet", options: []parameter{{"WithTTL", 4, "seconds"}}}
+var methodValue_CompareAndSet = method{path: "/quorate.v1.ValueService/CompareAndSet", options: []parameter{{"WithTTL", 4, "seconds"}}, compares: &comparison{&methodValue_Get, 0, 0, 2}}
 
 // CompareAndSet is [Value.CompareAndSet] as a step.
 func (h ValueSteps[V]) CompareAndSet(old V, new V, options ...Option) *Step[bool] {
@@ -1467,7 +1467,7 @@ func (h Set[K]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
 
-var methodSet_Elements = method{path: "/quorate.v1.SetService/Elements", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodSet_Elements = method{path: "/quorate.v1.SetService/Elements", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Elements iterates over the elements, in no particular order. Each page of up to 1,000 elements and 256 KiB
 // of one partition is read at one moment. An element that exists throughout comes exactly once; one that is
@@ -1690,7 +1690,7 @@ func (h Queue[V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
 
-var methodQueue_Elements = method{path: "/quorate.v1.QueueService/Elements", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodQueue_Elements = method{path: "/quorate.v1.QueueService/Elements", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Elements iterates over the elements in their order, and leaves them in the queue. Each page of up to 1,000
 // elements and 256 KiB is read at one moment.
@@ -1831,7 +1831,7 @@ func (h Election[V]) Leadership(ctx context.Context, options ...Option) (Leaders
 	return h.Step().Leadership(options...).run(ctx)
 }
 
-var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe"}
+var methodElection_Observe = method{path: "/quorate.v1.ElectionService/Observe", lists: true}
 
 // Observe yields the current leadership and then every change of it. Leader is nothing while there is no
 // leader. Fails with what watches do. Unlike a watch, it ends if a wait for its next item is cancelled.
@@ -2115,7 +2115,7 @@ func (h List[V]) Pop(ctx context.Context, options ...Option) (V, error) {
 	return h.Step().Pop(options...).run(ctx)
 }
 
-var methodList_Remove = method{path: "/quorate.v1.ListService/Remove"}
+var methodList_Remove = method{path: "/quorate.v1.ListService/Remove", compares: &comparison{&methodList_Slice, 0, 0, 2}}
 
 // Remove is [List.Remove] as a step.
 func (h ListSteps[V]) Remove(value V) *Step[bool] {
@@ -2130,7 +2130,7 @@ func (h List[V]) Remove(ctx context.Context, value V) (bool, error) {
 	return h.Step().Remove(value).run(ctx)
 }
 
-var methodList_Index = method{path: "/quorate.v1.ListService/Index", reads: true, options: []parameter{{"WithStart", 3, "int"}, {"WithRead", 4, "ReadLevel"}}}
+var methodList_Index = method{path: "/quorate.v1.ListService/Index", reads: true, options: []parameter{{"WithStart", 3, "int"}, {"WithRead", 4, "ReadLevel"}}, compares: &comparison{&methodList_Slice, 0, 0, 2}}
 
 // Index is [List.Index] as a step.
 func (h ListSteps[V]) Index(value V, options ...Option) OptionalStep[int64] {
@@ -2178,7 +2178,7 @@ func (h List[V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
 
-var methodList_Slice = method{path: "/quorate.v1.ListService/Slice", reads: true, options: []parameter{{"WithStart", 2, "int"}, {"WithStop", 3, "int"}, {"WithRead", 4, "ReadLevel"}}}
+var methodList_Slice = method{path: "/quorate.v1.ListService/Slice", reads: true, lists: true, options: []parameter{{"WithStart", 2, "int"}, {"WithStop", 3, "int"}, {"WithRead", 4, "ReadLevel"}}}
 
 // Slice iterates over the elements from WithStart up to but not including WithStop (nothing: to the end).
 // Both count from 0. Each page of up to 1,000 elements and 256 KiB is read at one moment. If other clients
@@ -2528,7 +2528,7 @@ func (h WorkQueue[V]) Clear(ctx context.Context, options ...Option) (int64, bool
 	return h.Step().Clear(options...).find(ctx)
 }
 
-var methodWorkQueue_Tasks = method{path: "/quorate.v1.WorkQueueService/Tasks", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodWorkQueue_Tasks = method{path: "/quorate.v1.WorkQueueService/Tasks", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Tasks iterates over all tasks by id, dead letters included. Each page of up to 1,000 tasks and 256 KiB is
 // read at one moment.
@@ -2539,7 +2539,7 @@ func (h WorkQueue[V]) Tasks(ctx context.Context, options ...Option) iter.Seq2[Ta
 	return s.list(ctx)
 }
 
-var methodWorkQueue_DeadLetters = method{path: "/quorate.v1.WorkQueueService/DeadLetters", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodWorkQueue_DeadLetters = method{path: "/quorate.v1.WorkQueueService/DeadLetters", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // DeadLetters is like Tasks, for those that are not tried any more.
 //
@@ -2787,7 +2787,7 @@ func (h Semaphore) Counts(ctx context.Context, options ...Option) (PermitCounts,
 	return h.Step().Counts(options...).run(ctx)
 }
 
-var methodSemaphore_Holders = method{path: "/quorate.v1.SemaphoreService/Holders", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodSemaphore_Holders = method{path: "/quorate.v1.SemaphoreService/Holders", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Holders iterates over the grants. Each page of up to 1,000 is read at one moment.
 //
@@ -2893,7 +2893,7 @@ func (h ReadWriteLock) Step() ReadWriteLockSteps {
 	return ReadWriteLockSteps{h.handle}
 }
 
-var methodReadWriteLock_Holders = method{path: "/quorate.v1.ReadWriteLockService/Holders", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodReadWriteLock_Holders = method{path: "/quorate.v1.ReadWriteLockService/Holders", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Holders iterates over the holders. Each page of up to 1,000 is read at one moment.
 //
@@ -3399,7 +3399,7 @@ func (h CounterMap[K]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
 
-var methodCounterMap_Items = method{path: "/quorate.v1.CounterMapService/Items", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodCounterMap_Items = method{path: "/quorate.v1.CounterMapService/Items", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Items iterates over keys and numbers, in no particular order. Each page of up to 1,000 entries of one
 // partition is read at one moment. An entry that exists throughout comes exactly once; one that is added or
@@ -3411,7 +3411,7 @@ func (h CounterMap[K]) Items(ctx context.Context, options ...Option) iter.Seq2[P
 	return s.list(ctx)
 }
 
-var methodCounterMap_MostCommon = method{path: "/quorate.v1.CounterMapService/MostCommon", reads: true, options: []parameter{{"WithLimit", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
+var methodCounterMap_MostCommon = method{path: "/quorate.v1.CounterMapService/MostCommon", reads: true, lists: true, options: []parameter{{"WithLimit", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
 // MostCommon iterates over keys and numbers, the highest number first, and ends after WithLimit entries
 // (nothing: all). It reads only what it returns, and a page of each partition.
@@ -3424,7 +3424,7 @@ func (h CounterMap[K]) MostCommon(ctx context.Context, options ...Option) iter.S
 	return s.list(ctx)
 }
 
-var methodCounterMap_LeastCommon = method{path: "/quorate.v1.CounterMapService/LeastCommon", reads: true, options: []parameter{{"WithLimit", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
+var methodCounterMap_LeastCommon = method{path: "/quorate.v1.CounterMapService/LeastCommon", reads: true, lists: true, options: []parameter{{"WithLimit", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
 // LeastCommon is like MostCommon, with the lowest number first.
 //
@@ -3540,7 +3540,7 @@ func (h Multimap[K, V]) Step() MultimapSteps[K, V] {
 	return MultimapSteps[K, V]{h.handle}
 }
 
-var methodMultimap_Get = method{path: "/quorate.v1.MultimapService/Get", reads: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
+var methodMultimap_Get = method{path: "/quorate.v1.MultimapService/Get", reads: true, byBytes: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // Get is [Multimap.Get] as a step.
 func (h MultimapSteps[K, V]) Get(key K, options ...Option) *Step[[]V] {
@@ -3557,7 +3557,7 @@ func (h Multimap[K, V]) Get(ctx context.Context, key K, options ...Option) ([]V,
 	return h.Step().Get(key, options...).run(ctx)
 }
 
-var methodMultimap_Values = method{path: "/quorate.v1.MultimapService/Values", reads: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
+var methodMultimap_Values = method{path: "/quorate.v1.MultimapService/Values", reads: true, lists: true, byBytes: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // Values iterates over the values of key, in the order in which they were put. Each page of up to 1,000
 // values and 256 KiB is read at one moment. A value that exists throughout comes exactly once; one that is
@@ -3570,7 +3570,7 @@ func (h Multimap[K, V]) Values(ctx context.Context, key K, options ...Option) it
 	return s.list(ctx)
 }
 
-var methodMultimap_Count = method{path: "/quorate.v1.MultimapService/Count", reads: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
+var methodMultimap_Count = method{path: "/quorate.v1.MultimapService/Count", reads: true, byBytes: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // Count is [Multimap.Count] as a step.
 func (h MultimapSteps[K, V]) Count(key K, options ...Option) *Step[int64] {
@@ -3586,7 +3586,7 @@ func (h Multimap[K, V]) Count(ctx context.Context, key K, options ...Option) (in
 	return h.Step().Count(key, options...).run(ctx)
 }
 
-var methodMultimap_Contains = method{path: "/quorate.v1.MultimapService/Contains", reads: true, options: []parameter{{"WithRead", 4, "ReadLevel"}}}
+var methodMultimap_Contains = method{path: "/quorate.v1.MultimapService/Contains", reads: true, byBytes: true, options: []parameter{{"WithRead", 4, "ReadLevel"}}, compares: &comparison{&methodMultimap_Values, 0, 2, 3}}
 
 // Contains is [Multimap.Contains] as a step.
 func (h MultimapSteps[K, V]) Contains(key K, value V, options ...Option) *Step[bool] {
@@ -3603,7 +3603,7 @@ func (h Multimap[K, V]) Contains(ctx context.Context, key K, value V, options ..
 	return h.Step().Contains(key, value, options...).run(ctx)
 }
 
-var methodMultimap_ContainsKey = method{path: "/quorate.v1.MultimapService/ContainsKey", reads: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
+var methodMultimap_ContainsKey = method{path: "/quorate.v1.MultimapService/ContainsKey", reads: true, byBytes: true, options: []parameter{{"WithRead", 3, "ReadLevel"}}}
 
 // ContainsKey is [Multimap.ContainsKey] as a step.
 func (h MultimapSteps[K, V]) ContainsKey(key K, options ...Option) *Step[bool] {
@@ -3619,7 +3619,7 @@ func (h Multimap[K, V]) ContainsKey(ctx context.Context, key K, options ...Optio
 	return h.Step().ContainsKey(key, options...).run(ctx)
 }
 
-var methodMultimap_Put = method{path: "/quorate.v1.MultimapService/Put"}
+var methodMultimap_Put = method{path: "/quorate.v1.MultimapService/Put", byBytes: true}
 
 // Put is [Multimap.Put] as a step.
 func (h MultimapSteps[K, V]) Put(key K, value V) *Step[bool] {
@@ -3635,7 +3635,7 @@ func (h Multimap[K, V]) Put(ctx context.Context, key K, value V) (bool, error) {
 	return h.Step().Put(key, value).run(ctx)
 }
 
-var methodMultimap_PutMany = method{path: "/quorate.v1.MultimapService/PutMany", splits: 2}
+var methodMultimap_PutMany = method{path: "/quorate.v1.MultimapService/PutMany", byBytes: true, splits: 2}
 
 // PutMany is [Multimap.PutMany] as a step.
 func (h MultimapSteps[K, V]) PutMany(items []Pair[K, V]) *Step[int64] {
@@ -3651,7 +3651,7 @@ func (h Multimap[K, V]) PutMany(ctx context.Context, items []Pair[K, V]) (int64,
 	return h.Step().PutMany(items).run(ctx)
 }
 
-var methodMultimap_Remove = method{path: "/quorate.v1.MultimapService/Remove"}
+var methodMultimap_Remove = method{path: "/quorate.v1.MultimapService/Remove", byBytes: true, compares: &comparison{&methodMultimap_Values, 0, 2, 3}}
 
 // Remove is [Multimap.Remove] as a step.
 func (h MultimapSteps[K, V]) Remove(key K, value V) *Step[bool] {
@@ -3666,7 +3666,7 @@ func (h Multimap[K, V]) Remove(ctx context.Context, key K, value V) (bool, error
 	return h.Step().Remove(key, value).run(ctx)
 }
 
-var methodMultimap_RemoveAll = method{path: "/quorate.v1.MultimapService/RemoveAll"}
+var methodMultimap_RemoveAll = method{path: "/quorate.v1.MultimapService/RemoveAll", byBytes: true}
 
 // RemoveAll is [Multimap.RemoveAll] as a step.
 func (h MultimapSteps[K, V]) RemoveAll(key K) *Step[int64] {
@@ -3680,7 +3680,7 @@ func (h Multimap[K, V]) RemoveAll(ctx context.Context, key K) (int64, error) {
 	return h.Step().RemoveAll(key).run(ctx)
 }
 
-var methodMultimap_ReplaceValues = method{path: "/quorate.v1.MultimapService/ReplaceValues"}
+var methodMultimap_ReplaceValues = method{path: "/quorate.v1.MultimapService/ReplaceValues", byBytes: true}
 
 // ReplaceValues is [Multimap.ReplaceValues] as a step.
 func (h MultimapSteps[K, V]) ReplaceValues(key K, values []V) *Step[int64] {
@@ -3698,7 +3698,7 @@ func (h Multimap[K, V]) ReplaceValues(ctx context.Context, key K, values []V) (i
 	return h.Step().ReplaceValues(key, values).run(ctx)
 }
 
-var methodMultimap_Size = method{path: "/quorate.v1.MultimapService/Size", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodMultimap_Size = method{path: "/quorate.v1.MultimapService/Size", reads: true, byBytes: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Size is [Multimap.Size] as a step.
 func (h MultimapSteps[K, V]) Size(options ...Option) *Step[int64] {
@@ -3713,7 +3713,7 @@ func (h Multimap[K, V]) Size(ctx context.Context, options ...Option) (int64, err
 	return h.Step().Size(options...).run(ctx)
 }
 
-var methodMultimap_KeyCount = method{path: "/quorate.v1.MultimapService/KeyCount", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodMultimap_KeyCount = method{path: "/quorate.v1.MultimapService/KeyCount", reads: true, byBytes: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // KeyCount is [Multimap.KeyCount] as a step.
 func (h MultimapSteps[K, V]) KeyCount(options ...Option) *Step[int64] {
@@ -3728,7 +3728,7 @@ func (h Multimap[K, V]) KeyCount(ctx context.Context, options ...Option) (int64,
 	return h.Step().KeyCount(options...).run(ctx)
 }
 
-var methodMultimap_Clear = method{path: "/quorate.v1.MultimapService/Clear"}
+var methodMultimap_Clear = method{path: "/quorate.v1.MultimapService/Clear", byBytes: true}
 
 // Clear is [Multimap.Clear] as a step.
 func (h MultimapSteps[K, V]) Clear() *Step[struct{}] {
@@ -3741,7 +3741,7 @@ func (h Multimap[K, V]) Clear(ctx context.Context) error {
 	return h.Step().Clear().do(ctx)
 }
 
-var methodMultimap_Items = method{path: "/quorate.v1.MultimapService/Items", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodMultimap_Items = method{path: "/quorate.v1.MultimapService/Items", reads: true, lists: true, byBytes: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Items iterates over pairs of a key and one of its values. The values of a key come one after the other, in
 // their order; the keys in no particular order. Pages are like those of Values.
@@ -3752,7 +3752,7 @@ func (h Multimap[K, V]) Items(ctx context.Context, options ...Option) iter.Seq2[
 	return s.list(ctx)
 }
 
-var methodMultimap_Keys = method{path: "/quorate.v1.MultimapService/Keys", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodMultimap_Keys = method{path: "/quorate.v1.MultimapService/Keys", reads: true, lists: true, byBytes: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Keys iterates over the keys that have values, each once, in no particular order.
 //
@@ -3762,7 +3762,7 @@ func (h Multimap[K, V]) Keys(ctx context.Context, options ...Option) iter.Seq2[K
 	return s.list(ctx)
 }
 
-var methodMultimap_Watch = method{path: "/quorate.v1.MultimapService/Watch", position: 2, options: []parameter{{"WithKey", 2, "key"}, {"WithPrefix", 3, "key"}, {"After", 4, "position"}, {"WithInitial", 5, "bool"}, {"WithPrevious", 6, "bool"}, {"WithProgress", 7, "bool"}}}
+var methodMultimap_Watch = method{path: "/quorate.v1.MultimapService/Watch", byBytes: true, position: 2, options: []parameter{{"WithKey", 2, "key"}, {"WithPrefix", 3, "key"}, {"After", 4, "position"}, {"WithInitial", 5, "bool"}, {"WithPrevious", 6, "bool"}, {"WithProgress", 7, "bool"}}}
 
 // Watch watches the changes from now on. Their kinds are:
 //
@@ -3782,7 +3782,7 @@ func (h Multimap[K, V]) Watch(ctx context.Context, options ...Option) iter.Seq2[
 	return s.watch(ctx)
 }
 
-var methodMultimap_Exists = method{path: "/quorate.v1.MultimapService/Exists"}
+var methodMultimap_Exists = method{path: "/quorate.v1.MultimapService/Exists", byBytes: true}
 
 // Exists is [Multimap.Exists] as a step.
 func (h MultimapSteps[K, V]) Exists() *Step[bool] {
@@ -3795,7 +3795,7 @@ func (h Multimap[K, V]) Exists(ctx context.Context) (bool, error) {
 	return h.Step().Exists().run(ctx)
 }
 
-var methodMultimap_Delete = method{path: "/quorate.v1.MultimapService/Delete"}
+var methodMultimap_Delete = method{path: "/quorate.v1.MultimapService/Delete", byBytes: true}
 
 // Delete is [Multimap.Delete] as a step.
 func (h MultimapSteps[K, V]) Delete() *Step[bool] {
@@ -3813,7 +3813,7 @@ func (h Multimap[K, V]) Delete(ctx context.Context) (bool, error) {
 	return h.Step().Delete().run(ctx)
 }
 
-var methodMultimap_Position = method{path: "/quorate.v1.MultimapService/Position"}
+var methodMultimap_Position = method{path: "/quorate.v1.MultimapService/Position", byBytes: true}
 
 // Position is [Multimap.Position] as a step.
 func (h MultimapSteps[K, V]) Position() OptionalStep[Position] {
@@ -3909,7 +3909,7 @@ func (h Group[K, V]) Member(ctx context.Context, id K, options ...Option) (Membe
 	return h.Step().Member(id, options...).find(ctx)
 }
 
-var methodGroup_Members = method{path: "/quorate.v1.GroupService/Members", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodGroup_Members = method{path: "/quorate.v1.GroupService/Members", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Members iterates over the members by id. Each page of up to 1,000 members and 256 KiB is read at one
 // moment.
@@ -4304,7 +4304,7 @@ func (h SortedMap[K, V]) Append(ctx context.Context, prefix K, value V, options 
 	return h.Step().Append(prefix, value, options...).run(ctx)
 }
 
-var methodSortedMap_Range = method{path: "/quorate.v1.SortedMapService/Range", reads: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
+var methodSortedMap_Range = method{path: "/quorate.v1.SortedMapService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
 // Range iterates over keys and values from WithStart to before WithEnd, in order. nothing is no bound.
 // WithLimit is the most entries to return. WithReverse begins with the last one.
@@ -4319,7 +4319,7 @@ func (h SortedMap[K, V]) Range(ctx context.Context, options ...Option) iter.Seq2
 	return s.list(ctx)
 }
 
-var methodSortedMap_Prefix = method{path: "/quorate.v1.SortedMapService/Prefix", reads: true, options: []parameter{{"WithLimit", 3, "int"}, {"WithReverse", 4, "bool"}, {"WithRead", 5, "ReadLevel"}}}
+var methodSortedMap_Prefix = method{path: "/quorate.v1.SortedMapService/Prefix", reads: true, lists: true, options: []parameter{{"WithLimit", 3, "int"}, {"WithReverse", 4, "bool"}, {"WithRead", 5, "ReadLevel"}}}
 
 // Prefix iterates over the entries whose keys begin with prefix and are of its type, like Range.
 //
@@ -4330,7 +4330,7 @@ func (h SortedMap[K, V]) Prefix(ctx context.Context, prefix K, options ...Option
 	return s.list(ctx)
 }
 
-var methodSortedMap_Pages = method{path: "/quorate.v1.SortedMapService/Pages", reads: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
+var methodSortedMap_Pages = method{path: "/quorate.v1.SortedMapService/Pages", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
 
 // Pages iterates over the pages of a range, or of a prefix. Each page has the Items and the Position at which
 // it shows the map: all changes of every partition up to there, and no later one. An empty range has one
@@ -4342,7 +4342,7 @@ func (h SortedMap[K, V]) Pages(ctx context.Context, options ...Option) iter.Seq2
 	return s.list(ctx)
 }
 
-var methodSortedMap_Items = method{path: "/quorate.v1.SortedMapService/Items", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodSortedMap_Items = method{path: "/quorate.v1.SortedMapService/Items", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Items iterates over all keys and values in order; see Range.
 //
@@ -4352,7 +4352,7 @@ func (h SortedMap[K, V]) Items(ctx context.Context, options ...Option) iter.Seq2
 	return s.list(ctx)
 }
 
-var methodSortedMap_Keys = method{path: "/quorate.v1.SortedMapService/Keys", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodSortedMap_Keys = method{path: "/quorate.v1.SortedMapService/Keys", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Keys iterates over the keys in order; see Range.
 //
@@ -4362,7 +4362,7 @@ func (h SortedMap[K, V]) Keys(ctx context.Context, options ...Option) iter.Seq2[
 	return s.list(ctx)
 }
 
-var methodSortedMap_Values = method{path: "/quorate.v1.SortedMapService/Values", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodSortedMap_Values = method{path: "/quorate.v1.SortedMapService/Values", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Values iterates over the values in the order of their keys; see Range.
 //
@@ -4527,7 +4527,7 @@ func (h SortedMap[K, V]) Replace(ctx context.Context, key K, value V, revision i
 	return h.Step().Replace(key, value, revision, options...).run(ctx)
 }
 
-var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}}}
+var methodSortedMap_CompareAndSet = method{path: "/quorate.v1.SortedMapService/CompareAndSet", options: []parameter{{"WithTTL", 5, "seconds"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 3}}
 
 // CompareAndSet is [SortedMap.CompareAndSet] as a step.
 func (h SortedMapSteps[K, V]) CompareAndSet(key K, old V, new V, options ...Option) *Step[bool] {
@@ -4549,7 +4549,7 @@ func (h SortedMap[K, V]) CompareAndSet(ctx context.Context, key K, old V, new V,
 	return h.Step().CompareAndSet(key, old, new, options...).run(ctx)
 }
 
-var methodSortedMap_Remove = method{path: "/quorate.v1.SortedMapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}}
+var methodSortedMap_Remove = method{path: "/quorate.v1.SortedMapService/Remove", options: []parameter{{"WithRevision", 3, "int"}, {"WithValue", 4, "value"}}, compares: &comparison{&methodSortedMap_Get, 0, 2, 4}}
 
 // Remove is [SortedMap.Remove] as a step.
 func (h SortedMapSteps[K, V]) Remove(key K, options ...Option) *Step[bool] {
@@ -5068,7 +5068,7 @@ func (h SortedSet[K]) Append(ctx context.Context, prefix K, options ...Option) (
 	return h.Step().Append(prefix, options...).run(ctx)
 }
 
-var methodSortedSet_Range = method{path: "/quorate.v1.SortedSetService/Range", reads: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
+var methodSortedSet_Range = method{path: "/quorate.v1.SortedSetService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
 // Range iterates over the elements from WithStart to before WithEnd, in order. nothing is no bound. WithLimit
 // is the most elements to return. WithReverse begins with the last one.
@@ -5082,7 +5082,7 @@ func (h SortedSet[K]) Range(ctx context.Context, options ...Option) iter.Seq2[K,
 	return s.list(ctx)
 }
 
-var methodSortedSet_Prefix = method{path: "/quorate.v1.SortedSetService/Prefix", reads: true, options: []parameter{{"WithLimit", 3, "int"}, {"WithReverse", 4, "bool"}, {"WithRead", 5, "ReadLevel"}}}
+var methodSortedSet_Prefix = method{path: "/quorate.v1.SortedSetService/Prefix", reads: true, lists: true, options: []parameter{{"WithLimit", 3, "int"}, {"WithReverse", 4, "bool"}, {"WithRead", 5, "ReadLevel"}}}
 
 // Prefix iterates over the elements that begin with prefix and are of its type, like Range.
 //
@@ -5093,7 +5093,7 @@ func (h SortedSet[K]) Prefix(ctx context.Context, prefix K, options ...Option) i
 	return s.list(ctx)
 }
 
-var methodSortedSet_Pages = method{path: "/quorate.v1.SortedSetService/Pages", reads: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
+var methodSortedSet_Pages = method{path: "/quorate.v1.SortedSetService/Pages", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
 
 // Pages iterates over the pages of a range, or of a prefix. Each page has the Items and the Position at which
 // it shows the set: all changes of every partition up to there, and no later one. An empty range has one
@@ -5105,7 +5105,7 @@ func (h SortedSet[K]) Pages(ctx context.Context, options ...Option) iter.Seq2[Ke
 	return s.list(ctx)
 }
 
-var methodSortedSet_Elements = method{path: "/quorate.v1.SortedSetService/Elements", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodSortedSet_Elements = method{path: "/quorate.v1.SortedSetService/Elements", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Elements iterates over all elements in order; see Range.
 //
@@ -5883,7 +5883,7 @@ func (h Log[V]) Get(ctx context.Context, index int64, options ...Option) (LogEnt
 	return h.Step().Get(index, options...).find(ctx)
 }
 
-var methodLog_Read = method{path: "/quorate.v1.LogService/Read", reads: true, options: []parameter{{"WithFrom", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
+var methodLog_Read = method{path: "/quorate.v1.LogService/Read", reads: true, lists: true, options: []parameter{{"WithFrom", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
 // Read iterates over the entries from the index WithFrom to the end. Begins with the first entry that is left
 // if WithFrom is removed. Fails with [ErrEntriesMissed] if entries are removed meanwhile.
@@ -5894,7 +5894,7 @@ func (h Log[V]) Read(ctx context.Context, options ...Option) iter.Seq2[LogEntry[
 	return s.list(ctx)
 }
 
-var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", options: []parameter{{"WithFrom", 2, "int"}}}
+var methodLog_Tail = method{path: "/quorate.v1.LogService/Tail", lists: true, options: []parameter{{"WithFrom", 2, "int"}}}
 
 // Tail is like Read, and goes on with new entries as they are appended. Fails with [ErrEntriesMissed] if it
 // reads too slowly, [ErrDeleted] if the log is deleted while it waits, and [ErrCompacted] if the cluster is
@@ -5962,7 +5962,7 @@ func (h Log[V]) Saved(ctx context.Context, consumer string, options ...Option) (
 	return h.Step().Saved(consumer, options...).find(ctx)
 }
 
-var methodLog_Consumers = method{path: "/quorate.v1.LogService/Consumers", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodLog_Consumers = method{path: "/quorate.v1.LogService/Consumers", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Consumers iterates over the names of all consumers and their saved positions.
 //
@@ -6402,7 +6402,7 @@ func (h Tree[V]) Remove(ctx context.Context, path string, options ...Option) (bo
 	return h.Step().Remove(path, options...).run(ctx)
 }
 
-var methodTree_Children = method{path: "/quorate.v1.TreeService/Children", reads: true, options: []parameter{{"WithPath", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
+var methodTree_Children = method{path: "/quorate.v1.TreeService/Children", reads: true, lists: true, options: []parameter{{"WithPath", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
 
 // Children iterates over the names of the nodes right below WithPath, in order. Each page of up to 1,000 is
 // read at one moment. There are none if the node does not exist.
@@ -6413,7 +6413,7 @@ func (h Tree[V]) Children(ctx context.Context, options ...Option) iter.Seq2[stri
 	return s.list(ctx)
 }
 
-var methodTree_Nodes = method{path: "/quorate.v1.TreeService/Nodes", reads: true, options: []parameter{{"WithPath", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
+var methodTree_Nodes = method{path: "/quorate.v1.TreeService/Nodes", reads: true, lists: true, options: []parameter{{"WithPath", 2, "str"}, {"WithRead", 3, "ReadLevel"}}}
 
 // Nodes iterates over the paths and values of a node and all nodes below it: each node before its children,
 // and children in order. Each page of up to 1,000 nodes and 256 KiB is read at one moment.
@@ -6667,7 +6667,7 @@ func (h KV[K, V]) Remove(ctx context.Context, key K, options ...Option) (bool, e
 	return h.Step().Remove(key, options...).run(ctx)
 }
 
-var methodKv_Transact = method{path: "/quorate.v1.KvService/Transact"}
+var methodKv_Transact = method{path: "/quorate.v1.KvService/Transact", compares: &comparison{&methodKv_Get, 2, 1, 3}}
 
 // Transact is [KV.Transact] as a step.
 func (h KVSteps[K, V]) Transact(checks []Check[K, V], then []KVStep[K, V], otherwise []KVStep[K, V]) *Step[TransactionResult[K, V]] {
@@ -6689,7 +6689,7 @@ func (h KV[K, V]) Transact(ctx context.Context, checks []Check[K, V], then []KVS
 	return h.Step().Transact(checks, then, otherwise).run(ctx)
 }
 
-var methodKv_Range = method{path: "/quorate.v1.KvService/Range", reads: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithRevision", 4, "int"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
+var methodKv_Range = method{path: "/quorate.v1.KvService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithRevision", 4, "int"}, {"WithLimit", 5, "int"}, {"WithReverse", 6, "bool"}, {"WithRead", 7, "ReadLevel"}}}
 
 // Range iterates over keys and values from WithStart to before WithEnd, in order. nothing is no bound.
 // WithLimit is the most entries to return. WithReverse begins with the last one.
@@ -6703,7 +6703,7 @@ func (h KV[K, V]) Range(ctx context.Context, options ...Option) iter.Seq2[Pair[K
 	return s.list(ctx)
 }
 
-var methodKv_Prefix = method{path: "/quorate.v1.KvService/Prefix", reads: true, options: []parameter{{"WithRevision", 3, "int"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
+var methodKv_Prefix = method{path: "/quorate.v1.KvService/Prefix", reads: true, lists: true, options: []parameter{{"WithRevision", 3, "int"}, {"WithLimit", 4, "int"}, {"WithReverse", 5, "bool"}, {"WithRead", 6, "ReadLevel"}}}
 
 // Prefix iterates over the entries whose keys begin with prefix and are of its type, like Range.
 //
@@ -6714,7 +6714,7 @@ func (h KV[K, V]) Prefix(ctx context.Context, prefix K, options ...Option) iter.
 	return s.list(ctx)
 }
 
-var methodKv_Pages = method{path: "/quorate.v1.KvService/Pages", reads: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithRevision", 5, "int"}, {"WithLimit", 6, "int"}, {"WithReverse", 7, "bool"}, {"WithRead", 8, "ReadLevel"}}}
+var methodKv_Pages = method{path: "/quorate.v1.KvService/Pages", reads: true, lists: true, options: []parameter{{"WithStart", 2, "key"}, {"WithEnd", 3, "key"}, {"WithPrefix", 4, "key"}, {"WithRevision", 5, "int"}, {"WithLimit", 6, "int"}, {"WithReverse", 7, "bool"}, {"WithRead", 8, "ReadLevel"}}}
 
 // Pages iterates over the pages of a range, or of a prefix: up to 1,000 keys and entries each, and 256 KiB.
 // All pages show the same revision, page.position.revision(0). An empty range has one page.
@@ -6725,7 +6725,7 @@ func (h KV[K, V]) Pages(ctx context.Context, options ...Option) iter.Seq2[KeyKVE
 	return s.list(ctx)
 }
 
-var methodKv_Items = method{path: "/quorate.v1.KvService/Items", reads: true, options: []parameter{{"WithRevision", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
+var methodKv_Items = method{path: "/quorate.v1.KvService/Items", reads: true, lists: true, options: []parameter{{"WithRevision", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
 // Items iterates over all keys and values in order; see Range.
 //
@@ -6735,7 +6735,7 @@ func (h KV[K, V]) Items(ctx context.Context, options ...Option) iter.Seq2[Pair[K
 	return s.list(ctx)
 }
 
-var methodKv_Keys = method{path: "/quorate.v1.KvService/Keys", reads: true, options: []parameter{{"WithRevision", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
+var methodKv_Keys = method{path: "/quorate.v1.KvService/Keys", reads: true, lists: true, options: []parameter{{"WithRevision", 2, "int"}, {"WithRead", 3, "ReadLevel"}}}
 
 // Keys iterates over the keys in order; see Range.
 //
@@ -6808,7 +6808,7 @@ func (h KV[K, V]) Grant(ctx context.Context, options ...Option) (int64, error) {
 	return h.Step().Grant(options...).run(ctx)
 }
 
-var methodKv_Leases = method{path: "/quorate.v1.KvService/Leases", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodKv_Leases = method{path: "/quorate.v1.KvService/Leases", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Leases iterates over the numbers of all leases, oldest first.
 //
@@ -6994,7 +6994,7 @@ func (h KVLease[K]) Info(ctx context.Context, options ...Option) (LeaseInfo, boo
 	return h.Step().Info(options...).find(ctx)
 }
 
-var methodKvLease_Keys = method{path: "/quorate.v1.KvLeaseService/Keys", reads: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
+var methodKvLease_Keys = method{path: "/quorate.v1.KvLeaseService/Keys", reads: true, lists: true, options: []parameter{{"WithRead", 2, "ReadLevel"}}}
 
 // Keys iterates over the keys of the entries that end with the lease, in order.
 //
@@ -7163,7 +7163,7 @@ func (h Etcd) Transact(ctx context.Context, checks []EtcdCheck, then []EtcdStep,
 	return h.Step().Transact(checks, then, otherwise).run(ctx)
 }
 
-var methodEtcd_Range = method{path: "/quorate.v1.EtcdService/Range", reads: true, options: []parameter{{"WithStart", 2, "bytes"}, {"WithEnd", 3, "bytes"}, {"WithPrefix", 4, "bytes"}, {"WithRevision", 5, "int"}, {"WithLimit", 6, "int"}, {"WithReverse", 7, "bool"}, {"WithRead", 8, "ReadLevel"}}}
+var methodEtcd_Range = method{path: "/quorate.v1.EtcdService/Range", reads: true, lists: true, options: []parameter{{"WithStart", 2, "bytes"}, {"WithEnd", 3, "bytes"}, {"WithPrefix", 4, "bytes"}, {"WithRevision", 5, "int"}, {"WithLimit", 6, "int"}, {"WithReverse", 7, "bool"}, {"WithRead", 8, "ReadLevel"}}}
 
 // Range iterates over the entries from WithStart to before WithEnd, or over those whose keys begin with
 // WithPrefix, in order. nothing is no bound. WithLimit is the most entries to return. WithReverse begins with

@@ -269,112 +269,135 @@ func WithWaitingOnly() Option {
 	return Option{"WithWaitingOnly", true}
 }
 
-// ErrBadPosition is a kind of [Error].
+// ErrBadPosition: the position belongs to another cluster or primitive, or is damaged. Start without a
+// position.
 const ErrBadPosition Kind = "BadPosition"
 
-// ErrBrokenBarrier is a kind of [Error].
+// ErrBrokenBarrier: a party that waited at the barrier was lost, or a client called Abort or Reset. Reset the
+// barrier if it is still broken, and wait again.
 const ErrBrokenBarrier Kind = "BrokenBarrier"
 
-// ErrCancelled is a kind of [Error].
+// ErrCancelled: the caller gave up. The error says whether the call may have taken effect.
 const ErrCancelled Kind = "Cancelled"
 
-// ErrClientClosed is a kind of [ErrUnavailable].
+// ErrClientClosed: the client is closed. Open another one. It is a kind of [ErrUnavailable].
 const ErrClientClosed Kind = "ClientClosed"
 
-// ErrClusterMismatch is a kind of [ErrUnavailable].
+// ErrClusterMismatch: the client's addresses now belong to another cluster, as after quorate dev started
+// again with new data. What the client knew and held is not there. Open another client to use that cluster.
+// It is a kind of [ErrUnavailable].
 const ErrClusterMismatch Kind = "ClusterMismatch"
 
-// ErrCommandRefused is a kind of [Error].
+// ErrCommandRefused: the command does not fit the state, for the reason in the text: a lease has ended, or a
+// state machine of your own refused it. Nothing has changed. Such machines raise it.
 const ErrCommandRefused Kind = "CommandRefused"
 
-// ErrCompacted is a kind of [Error].
+// ErrCompacted: the history no longer reaches back to the position, or to the revision of a key space. Begin
+// a new watch with a listing, or read a later revision.
 const ErrCompacted Kind = "Compacted"
 
-// ErrConfigMismatch is a kind of [Error].
+// ErrConfigMismatch: the primitive exists with another number of partitions or another capacity.
 const ErrConfigMismatch Kind = "ConfigMismatch"
 
-// ErrDeleted is a kind of [Error].
+// ErrDeleted: the watched primitive was deleted. A new watch of the same name waits until it is created
+// again.
 const ErrDeleted Kind = "Deleted"
 
-// ErrDeposed is a kind of [Error].
+// ErrDeposed: another client ended this candidacy or term with Anoint, Demote or Evict. Campaign again to
+// lead again.
 const ErrDeposed Kind = "Deposed"
 
-// ErrDiskFull is a kind of [ErrOverloaded].
+// ErrDiskFull: the disk of the node that leads the group has no space for new data. The call took no effect.
+// Reads still succeed, and so do calls that remove something or that programs need to go on, such as those
+// that take a task, save a consumer's position or acquire a lock. It is a kind of [ErrOverloaded].
 const ErrDiskFull Kind = "DiskFull"
 
-// ErrEntriesMissed is a kind of [Error].
+// ErrEntriesMissed: entries were removed before they were read, by a trim or by the log's limits. Read again
+// to go on with the first entry that is left.
 const ErrEntriesMissed Kind = "EntriesMissed"
 
-// ErrFailed is a kind of [Error].
+// ErrFailed: the call failed for a reason that has no kind of its own. The text gives it.
 const ErrFailed Kind = "Failed"
 
-// ErrHasChildren is a kind of [Error].
+// ErrHasChildren: a node cannot be removed alone, because it has children.
 const ErrHasChildren Kind = "HasChildren"
 
-// ErrInvalidArgument is a kind of [Error].
+// ErrInvalidArgument: an argument, value or setting is wrong, as the text says. The call took no effect.
 const ErrInvalidArgument Kind = "InvalidArgument"
 
-// ErrMembershipEnded is a kind of [Error].
+// ErrMembershipEnded: this membership has ended: its client left, or the group was deleted. Join again.
 const ErrMembershipEnded Kind = "MembershipEnded"
 
-// ErrNoParent is a kind of [Error].
+// ErrNoParent: a node cannot be created, because the node above it does not exist or ends with a session.
 const ErrNoParent Kind = "NoParent"
 
-// ErrNotApplied is a kind of [Error].
+// ErrNotApplied: no step of the transaction took effect, since one failed or its condition did not hold.
 const ErrNotApplied Kind = "NotApplied"
 
-// ErrNotFound is a kind of [Error].
+// ErrNotFound: the element, entry or node that the call needs does not exist. The call took no effect.
 const ErrNotFound Kind = "NotFound"
 
-// ErrOutcomeUnknown is a kind of [Error].
+// ErrOutcomeUnknown: the call may have taken effect: its answer was lost with the connection or the session's
+// lease.
 const ErrOutcomeUnknown Kind = "OutcomeUnknown"
 
-// ErrOverflowRefused is a kind of [Error].
+// ErrOverflowRefused: the result would not fit into 64 bits. The number is unchanged.
 const ErrOverflowRefused Kind = "OverflowRefused"
 
-// ErrOverloaded is a kind of [Error].
+// ErrOverloaded: a limit is reached, such as the number of waiting calls. The call took no effect: wait, then
+// repeat.
 const ErrOverloaded Kind = "Overloaded"
 
-// ErrPermissionDenied is a kind of [Error].
+// ErrPermissionDenied: the client is not permitted to do this.
 const ErrPermissionDenied Kind = "PermissionDenied"
 
-// ErrProtocolError is a kind of [Error].
+// ErrProtocolError: the node broke the protocol, speaks another version of it, or rejected a malformed
+// request.
 const ErrProtocolError Kind = "ProtocolError"
 
-// ErrQueueFull is a kind of [ErrOverloaded].
+// ErrQueueFull: the queue is at its capacity. Offer again after elements were taken. It is a kind of
+// [ErrOverloaded].
 const ErrQueueFull Kind = "QueueFull"
 
-// ErrQuotaExceeded is a kind of [ErrOverloaded].
+// ErrQuotaExceeded: the namespace has reached its quota. The call took no effect. Remove something, or have
+// an administrator raise the quota. It is a kind of [ErrOverloaded].
 const ErrQuotaExceeded Kind = "QuotaExceeded"
 
-// ErrSessionClosing is a kind of [Error].
+// ErrSessionClosing: an administrator is ending the client's session, so it cannot acquire anything. The call
+// took no effect. Repeat it after the lease is lost: the client then has a new session.
 const ErrSessionClosing Kind = "SessionClosing"
 
-// ErrSessionLost is a kind of [Error].
+// ErrSessionLost: the client lost its lease with a Raft group, and with it the locks and leaderships it held
+// there.
 const ErrSessionLost Kind = "SessionLost"
 
-// ErrTooFewPermits is a kind of [Error].
+// ErrTooFewPermits: the semaphore has fewer permits in all than the call asks for. Ask for fewer, or resize
+// it.
 const ErrTooFewPermits Kind = "TooFewPermits"
 
-// ErrTooLarge is a kind of [Error].
+// ErrTooLarge: a name, key, value or command exceeds its size limit.
 const ErrTooLarge Kind = "TooLarge"
 
-// ErrTypeMismatch is a kind of [Error].
+// ErrTypeMismatch: the name belongs to a primitive of another type.
 const ErrTypeMismatch Kind = "TypeMismatch"
 
-// ErrUnauthenticated is a kind of [ErrPermissionDenied].
+// ErrUnauthenticated: the secret, token or certificate is missing, wrong or no longer valid. It is a kind of
+// [ErrPermissionDenied].
 const ErrUnauthenticated Kind = "Unauthenticated"
 
-// ErrUnavailable is a kind of [Error].
+// ErrUnavailable: the client reached no node, or no majority of the nodes answered. The call took no effect.
 const ErrUnavailable Kind = "Unavailable"
 
-// ErrUnreadable is a kind of [Error].
+// ErrUnreadable: a stored key or value does not fit the program's type. The call itself took effect, and the
+// error has the stored bytes.
 const ErrUnreadable Kind = "Unreadable"
 
-// ErrUpgradeNeeded is a kind of [Error].
+// ErrUpgradeNeeded: the cluster cannot do this yet: its level is too low, or a node lacks the state machine.
+// The text says what to do. The call took no effect.
 const ErrUpgradeNeeded Kind = "UpgradeNeeded"
 
-// ErrWatchOverflow is a kind of [Error].
+// ErrWatchOverflow: the watch's buffer overflowed because events were read too slowly. Resume from its
+// position.
 const ErrWatchOverflow Kind = "WatchOverflow"
 
 func (k Kind) parent() Kind {

@@ -1,36 +1,27 @@
 package quorate
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	secure "crypto/rand"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/pem"
-	"errors"
-	"fmt"
-	"io"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"net"
 	"net/url"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 )
 
-const plaintextVariable = "QUORATE_PLAINTEXT_TOKEN"
+const (
+	plaintextVariable = "QUORATE_PLAINTEXT_TOKEN"
+	affinity          = "quorate-affinity" // The header that is the same in all calls of a session.
+)
 
 // route finds the service: nodes, a proxy that runs already, or a child.
 type route struct {
@@ -40,7 +31,7 @@ type route struct {
 	addresses          []string // None for a child.
 	address            string   // That of the latest attempt.
 	turn               int
-	hasTLS             bool
+	isDirect, hasTLS   bool // The former: to nodes, without a proxy.
 	bearer, bearerFile string
 	child              *child
 }
@@ -53,13 +44,14 @@ func (r *route) parse(text string) (err error) {
 		r.query, err = url.ParseQuery(query)
 	}
 	r.url, r.Namespace, r.hasTLS = text, cmp.Or(r.Namespace, path), scheme == "quorates+grpc"
+	r.isDirect = r.hasTLS || scheme == "quorate+grpc"
 	proxy := cmp.Or(r.Proxy, os.Getenv("QUORATE_PROXY"))
 	switch {
 	case err != nil || strings.Contains(hosts, "@"):
 		return invalid("the URL is malformed, or has a user")
 	case r.TLS != nil && !r.hasTLS:
 		return invalid("Config.TLS needs a URL that begins with quorates+grpc://")
-	case r.hasTLS || scheme == "quorate+grpc":
+	case r.isDirect:
 		for name := range r.query {
 			if name != "token_file" && !(r.hasTLS && slices.Contains([]string{"ca", "cert", "key"}, name)) {
 				return invalid("a URL of %s has no option %q", scheme, name)
@@ -98,12 +90,13 @@ func isSocket(address string) bool { return strings.HasPrefix(address, "unix:") 
 func (r *route) dial(ctx context.Context) (_ *grpc.ClientConn, _ context.Context, err error) {
 	if r.turn++; len(r.addresses) > 0 {
 		r.address = r.addresses[r.turn%len(r.addresses)]
-	} else if r.child == nil || r.child.life.Err() != nil {
+	} else if r.child == nil || r.child.isKilled || r.child.life.Err() != nil {
 		if err := r.startChild(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
-	calls, bearer, transport := context.Background(), []byte(r.bearer), insecure.NewCredentials()
+	calls := metadata.AppendToOutgoingContext(context.Background(), affinity, secure.Text())
+	bearer, transport := []byte(r.bearer), insecure.NewCredentials()
 	if r.bearer == "" && r.bearerFile != "" {
 		bearer, err = readFile(r.bearerFile)
 	}
@@ -126,77 +119,9 @@ func (r *route) dial(ctx context.Context) (_ *grpc.ClientConn, _ context.Context
 	return conn, calls, err
 }
 
-func (r *route) readTLS() (credentials.TransportCredentials, error) {
-	if r.TLS != nil {
-		return credentials.NewTLS(r.TLS), nil
-	}
-	file := func(name string) string {
-		return cmp.Or(r.query.Get(name), os.Getenv("QUORATE_TLS_"+strings.ToUpper(name)))
-	}
-	config := new(tls.Config)
-	if file("ca") != "" {
-		if err := trust(config, file("ca")); err != nil {
-			return nil, err
-		}
-	}
-	if file("cert")+file("key") != "" {
-		cert, noCert := readFile(file("cert"))
-		key, noKey := readFile(cmp.Or(file("key"), file("cert")))
-		pair, err := tls.X509KeyPair(cert, key)
-		if err = cmp.Or(noCert, noKey, err); err != nil {
-			return nil, err
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return credentials.NewTLS(config), nil
-}
-
-// readFile reads a token, PEM or DER. Windows begins a text with a byte order mark, and may use UTF-16.
-func readFile(name string) ([]byte, error) {
-	data, err := os.ReadFile(name)
-	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
-		if text, found := bytes.CutPrefix(data, []byte(mark)); found {
-			return bytes.ReplaceAll(text, []byte{0}, nil), err // What counts in the text is ASCII.
-		}
-	}
-	return data, err
-}
-
-// trust accepts what the CAs in a file have signed, unless a list in that file revokes it, however old.
-func trust(config *tls.Config, file string) error {
-	text, err := readFile(file)
-	config.RootCAs = x509.NewCertPool()
-	if ca, notDER := x509.ParseCertificate(text); notDER == nil {
-		config.RootCAs.AddCert(ca)
-	} else if !config.RootCAs.AppendCertsFromPEM(text) {
-		return cmp.Or(err, fmt.Errorf("%s has no certificate", file))
-	}
-	revoked, unread := map[[2]string]bool{}, bytes.Count(text, []byte("-----BEGIN X509 CRL"))
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		if list, err := x509.ParseRevocationList(block.Bytes); err == nil {
-			unread--
-			for _, entry := range list.RevokedCertificateEntries {
-				revoked[[2]string{string(list.RawIssuer), entry.SerialNumber.String()}] = true
-			}
-		}
-	}
-	if unread > 0 {
-		return fmt.Errorf("%s has a list of revoked certificates that cannot be read", file)
-	}
-	config.VerifyConnection = func(state tls.ConnectionState) error {
-		for _, shown := range slices.Concat(state.VerifiedChains...) {
-			if revoked[[2]string{string(shown.RawIssuer), shown.SerialNumber.String()}] {
-				return errors.New("the node's certificate was revoked")
-			}
-		}
-		return nil
-	}
-	return nil
-}
-
 // hint names what to check if a port takes the connection, but hangs up or speaks no gRPC.
 func (r *route) hint(err error) string {
-	if !strings.Contains(r.url, "+grpc://") || !hangUp.MatchString(err.Error()) {
+	if !r.isDirect || !hangUp.MatchString(err.Error()) {
 		return ""
 	} else if r.hasTLS {
 		return " (is it a --grpc port with TLS, and is the client's certificate valid and not revoked?)"
@@ -205,74 +130,3 @@ func (r *route) hint(err error) string {
 }
 
 var hangUp = regexp.MustCompile("draining|preface|frame|EOF|reset|broken pipe|ALPN|first record|remote error")
-
-// child is a proxy that the client has started. It ends when its input is closed, so also with the program.
-type child struct {
-	*exec.Cmd
-	input io.Closer
-	life  context.Context
-	said  []byte
-}
-
-// Write passes on what the child logs, and keeps the end of it.
-func (c *child) Write(text []byte) (int, error) {
-	c.said = append(c.said[max(0, len(c.said)-2048):], text...)
-	_, _ = os.Stderr.Write(text) // The proxy must go on even if nobody reads this.
-	return len(text), nil
-}
-
-func (r *route) startChild(ctx context.Context) error {
-	program := cmp.Or(r.Program, os.Getenv("QUORATE_PROGRAM"), "quorate")
-	c := &child{Cmd: exec.Command(program, "proxy", "--child", "--listen", "127.0.0.1:0")}
-	c.Stderr, c.WaitDelay = c, time.Second
-	c.Env = append(os.Environ(), "QUORATE_URL="+r.url, "QUORATE_PROXY_SECRET="+r.bearer)
-	c.Env = slices.DeleteFunc(c.Env, func(it string) bool { return strings.HasPrefix(it, "QUORATE_PROXY_SECRET_") })
-	if query := maps.Clone(r.query); query.Has("token_file") { // The proxy takes it only as a variable.
-		query.Del("token_file")
-		base, _, _ := strings.Cut(r.url, "?")
-		rest := strings.TrimSuffix("?"+strings.ReplaceAll(query.Encode(), "+", "%20"), "?")
-		c.Env = append(c.Env, "QUORATE_URL="+base+rest, "QUORATE_TOKEN=",
-			"QUORATE_TOKEN_FILE="+r.query.Get("token_file"))
-	}
-	if r.Token != "" {
-		c.Env = append(c.Env, "QUORATE_TOKEN="+r.Token, "QUORATE_TOKEN_FILE=")
-	}
-	if r.PlaintextToken {
-		c.Env = append(c.Env, plaintextVariable+"=1")
-	}
-	output, err := c.StdoutPipe()
-	if err == nil {
-		c.input, err = c.StdinPipe()
-	}
-	if err == nil {
-		err = c.Start()
-	}
-	if err != nil {
-		return fmt.Errorf("cannot start a proxy; install quorate[proxy], or set QUORATE_PROGRAM: %w", err)
-	}
-	life, exited := context.WithCancelCause(context.Background())
-	c.life, r.child = life, c
-	go func() { exited(c.Wait()) }()
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	defer context.AfterFunc(ctx, func() { c.Process.Kill() })()
-	for lines := bufio.NewScanner(output); lines.Scan(); {
-		if address, ok := strings.CutPrefix(lines.Text(), "ready: "); ok {
-			r.address = address
-			return nil
-		}
-	}
-	if c.stop(); c.ProcessState.ExitCode() == 2 {
-		return invalid("the proxy refuses its settings: %s", bytes.TrimSpace(c.said))
-	}
-	return fmt.Errorf("the proxy did not start (%v): %s", c.ProcessState, strings.TrimSpace(string(c.said)))
-}
-
-func (c *child) stop() {
-	if c != nil {
-		c.input.Close()
-		pause(c.life, closeTime)
-		c.Process.Kill() // It fails if the child has ended.
-		<-c.life.Done()
-	}
-}

@@ -18,6 +18,7 @@ const (
 	weightMax       = 32 << 20 // Of the calls under way. Each weighs its request and callWeight.
 	takingMax       = 20 << 20 // Of those that wait to take something, which are weighed apart.
 	callWeight      = 2048
+	probes          = 8 // A balancer that picks one of two nodes at random passes them once in 256 times.
 )
 
 // errUnsent ends a call that was not sent because its session, or its grant, is over.
@@ -88,11 +89,38 @@ func (s *session) open() (err error) {
 		err = s.receivePromise()
 	}
 	if err == nil {
-		s.batch, err = s.stream(s.ctx, "/quorate.v1.SessionService/Batch", func(w *writer) {
-			putStr(w, batchRequestSession, s.id)
-		})
+		s.batch, err = s.openBatch()
+	}
+	if err == nil && s.link.isDirect {
+		err = s.probe()
 	}
 	return err
+}
+
+func (s *session) openBatch() (grpc.ClientStream, error) {
+	return s.stream(s.ctx, "/quorate.v1.SessionService/Batch", func(w *writer) {
+		putStr(w, batchRequestSession, s.id)
+	})
+}
+
+// probe makes empty calls, to find a balancer that sends some of them to nodes without this session.
+func (s *session) probe() (err error) {
+	var calls [probes]grpc.ClientStream
+	for i := range calls {
+		if calls[i], err = s.openBatch(); err != nil {
+			return err
+		}
+		_ = calls[i].CloseSend() // If that fails, receiving tells why.
+	}
+	for _, call := range calls {
+		if _, err = receive(call); errors.Is(err, ErrSessionLost) && RetryOf(err) == RetrySafe {
+			return invalid("a balancer at %s spreads the calls of a session over several nodes. Let it hash "+
+				"the header %s or balance connections, or list the nodes in the URL", s.link.address, affinity)
+		} else if err != io.EOF {
+			return err
+		}
+	}
+	return nil
 }
 
 // run serves the session until it fails or the client is closed.

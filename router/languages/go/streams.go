@@ -48,7 +48,7 @@ func (f *feed) next() (data []byte, err error) {
 		if f.link.ctx.Err() != nil {
 			return nil, errClosed
 		}
-		broken := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrSessionLost)
+		broken := errors.Is(err, ErrUnavailable) && RetryOf(err) != RetryNever || errors.Is(err, ErrSessionLost)
 		if f.ctx.Err() == nil && (!broken || f.arguments == nil) {
 			return nil, err
 		}
@@ -79,6 +79,9 @@ func (f *feed) begin() (err error) {
 			putOptions(w, f.method.path, f.method.options, []Option{After(f.after)})
 		}
 	})
+	if err == nil && !f.method.pulls {
+		_ = f.stream.CloseSend() // If that fails, receiving tells why.
+	}
 	if err == nil && !f.method.reads && f.method.position == 0 {
 		f.arguments = nil // A second tail could begin later than the first.
 	}

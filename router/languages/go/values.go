@@ -66,6 +66,8 @@ func Marshal(value any) (Raw, error) {
 	return data, nil
 }
 
+func marshal(value any, _ bool) (Raw, error) { return Marshal(value) }
+
 // Unmarshal decodes a value as all calls do. It fails with [ErrUnreadable]. An any gets nil, bool, int64,
 // float64, string, []byte, time.Time, []any or map[string]any.
 func Unmarshal(data Raw, to any) error {

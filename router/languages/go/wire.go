@@ -3,6 +3,7 @@ package quorate
 import (
 	"bytes"
 	"math"
+	"reflect"
 	"slices"
 	"time"
 
@@ -28,8 +29,11 @@ func (e *firstError) fail(err error) {
 // writer encodes a message of Protocol Buffers.
 type writer struct {
 	firstError
-	data   []byte
-	leases []*Lease // The grants that the message names.
+	data    []byte
+	leases  []*Lease // The grants that the message names.
+	earlier bool     // See Config.EarlierForms.
+	// Unless it is nil: by their bytes, the types of the values that may be stored in other forms.
+	types map[string]reflect.Type
 }
 
 func (w *writer) tag(n int, kind protowire.Type) []byte {
@@ -56,7 +60,6 @@ func putStr(w *writer, n int, it string) {
 
 func putBool(w *writer, n int, it bool)         { putInt(w, n, int64(protowire.EncodeBool(it))) }
 func putPosition(w *writer, n int, it Position) { putStr(w, n, string(it)) }
-func putKey[K any](w *writer, n int, it K)      { putValue(w, n, it) }
 
 func putSeconds(w *writer, n int, it time.Duration) {
 	seconds := it.Seconds()
@@ -66,9 +69,15 @@ func putSeconds(w *writer, n int, it time.Duration) {
 	w.data = protowire.AppendFixed64(w.tag(n, protowire.Fixed64Type), math.Float64bits(seconds))
 }
 
-func putValue[V any](w *writer, n int, it V) {
-	data, err := Marshal(it)
-	w.fail(err)
+// putKey keeps the earlier forms, since an entry is found by the bytes of its key.
+func putKey[K any](w *writer, n int, it K)   { putCBOR(w, n, it, true) }
+func putValue[V any](w *writer, n int, it V) { putCBOR(w, n, it, w.earlier) }
+
+func putCBOR(w *writer, n int, it any, earlier bool) {
+	data, err := marshal(it, earlier)
+	if w.fail(err); w.types != nil && hasForms(it) {
+		w.types[string(data)] = reflect.TypeOf(it)
+	}
 	putBytes(w, n, data)
 }
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code BadPosition}. */
+/**
+ * The position belongs to another cluster or primitive, or is damaged. Start without a position.
+ */
 public class BadPositionException extends QuorateException {
     private static final long serialVersionUID = 1;
 

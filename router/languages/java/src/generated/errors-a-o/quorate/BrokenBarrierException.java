@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code BrokenBarrier}. */
+/**
+ * A party that waited at the barrier was lost, or a client called <code>abort</code> or
+ * <code>reset</code>. Reset the barrier if it is still broken, and wait again.
+ */
 public class BrokenBarrierException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Cancelled}. */
+/**
+ * The caller gave up. The error says whether the call may have taken effect.
+ */
 public class CancelledException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code ClientClosed}. */
+/**
+ * The client is closed. Open another one.
+ */
 public class ClientClosedException extends UnavailableException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,11 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code ClusterMismatch}. */
+/**
+ * The client's addresses now belong to another cluster, as after <code>quorate dev</code> started
+ * again with new data. What the client knew and held is not there. Open another client to use that
+ * cluster.
+ */
 public class ClusterMismatchException extends UnavailableException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code CommandRefused}. */
+/**
+ * The command does not fit the state, for the reason in the text: a lease has ended, or a state
+ * machine of your own refused it. Nothing has changed. Such machines raise it.
+ */
 public class CommandRefusedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

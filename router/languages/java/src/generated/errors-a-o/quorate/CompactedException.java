@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Compacted}. */
+/**
+ * The history no longer reaches back to the position, or to the revision of a key space. Begin a new
+ * watch with a listing, or read a later revision.
+ */
 public class CompactedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

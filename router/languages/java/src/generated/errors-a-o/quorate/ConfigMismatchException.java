@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code ConfigMismatch}. */
+/**
+ * The primitive exists with another number of partitions or another capacity.
+ */
 public class ConfigMismatchException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Deleted}. */
+/**
+ * The watched primitive was deleted. A new watch of the same name waits until it is created again.
+ */
 public class DeletedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Deposed}. */
+/**
+ * Another client ended this candidacy or term with <code>anoint</code>, <code>demote</code> or
+ * <code>evict</code>. Campaign again to lead again.
+ */
 public class DeposedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

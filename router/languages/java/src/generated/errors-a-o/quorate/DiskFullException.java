@@ -1,7 +1,11 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code DiskFull}. */
+/**
+ * The disk of the node that leads the group has no space for new data. The call took no effect. Reads
+ * still succeed, and so do calls that remove something or that programs need to go on, such as those
+ * that take a task, save a consumer's position or acquire a lock.
+ */
 public class DiskFullException extends OverloadedException {
     private static final long serialVersionUID = 1;
 

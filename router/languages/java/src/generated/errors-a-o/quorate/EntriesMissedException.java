@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code EntriesMissed}. */
+/**
+ * Entries were removed before they were read, by a trim or by the log's limits. Read again to go on
+ * with the first entry that is left.
+ */
 public class EntriesMissedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Failed}. */
+/**
+ * The call failed for a reason that has no kind of its own. The text gives it.
+ */
 public class FailedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

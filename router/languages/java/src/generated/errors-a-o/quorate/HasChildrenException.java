@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code HasChildren}. */
+/**
+ * A node cannot be removed alone, because it has children.
+ */
 public class HasChildrenException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code InvalidArgument}. */
+/**
+ * An argument, value or setting is wrong, as the text says. The call took no effect.
+ */
 public class InvalidArgumentException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code MembershipEnded}. */
+/**
+ * This membership has ended: its client left, or the group was deleted. Join again.
+ */
 public class MembershipEndedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

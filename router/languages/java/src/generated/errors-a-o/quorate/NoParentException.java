@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code NoParent}. */
+/**
+ * A node cannot be created, because the node above it does not exist or ends with a session.
+ */
 public class NoParentException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code NotApplied}. */
+/**
+ * No step of the transaction took effect, since one failed or its condition did not hold.
+ */
 public class NotAppliedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code NotFound}. */
+/**
+ * The element, entry or node that the call needs does not exist. The call took no effect.
+ */
 public class NotFoundException extends QuorateException {
     private static final long serialVersionUID = 1;
 

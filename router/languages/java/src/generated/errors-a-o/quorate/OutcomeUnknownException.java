@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code OutcomeUnknown}. */
+/**
+ * The call may have taken effect: its answer was lost with the connection or the session's lease.
+ */
 public class OutcomeUnknownException extends QuorateException {
     private static final long serialVersionUID = 1;
 

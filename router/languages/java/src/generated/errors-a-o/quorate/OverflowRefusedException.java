@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code OverflowRefused}. */
+/**
+ * The result would not fit into 64 bits. The number is unchanged.
+ */
 public class OverflowRefusedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Overloaded}. */
+/**
+ * A limit is reached, such as the number of waiting calls. The call took no effect: wait, then
+ * repeat.
+ */
 public class OverloadedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

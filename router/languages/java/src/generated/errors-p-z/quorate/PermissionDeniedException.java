@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code PermissionDenied}. */
+/**
+ * The client is not permitted to do this.
+ */
 public class PermissionDeniedException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code ProtocolError}. */
+/**
+ * The node broke the protocol, speaks another version of it, or rejected a malformed request.
+ */
 public class ProtocolException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code QueueFull}. */
+/**
+ * The queue is at its capacity. Offer again after elements were taken.
+ */
 public class QueueFullException extends OverloadedException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code QuotaExceeded}. */
+/**
+ * The namespace has reached its quota. The call took no effect. Remove something, or have an
+ * administrator raise the quota.
+ */
 public class QuotaExceededException extends OverloadedException {
     private static final long serialVersionUID = 1;
 

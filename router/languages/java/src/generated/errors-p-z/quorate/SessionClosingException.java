@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code SessionClosing}. */
+/**
+ * An administrator is ending the client's session, so it cannot acquire anything. The call took no
+ * effect. Repeat it after the lease is lost: the client then has a new session.
+ */
 public class SessionClosingException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code SessionLost}. */
+/**
+ * The client lost its lease with a Raft group, and with it the locks and leaderships it held there.
+ */
 public class SessionLostException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code TimedOut}. */
+/**
+ * The time limit is over. The error says whether the call may have taken effect.
+ */
 public class TimedOutException extends CancelledException {
     private static final long serialVersionUID = 1;
 

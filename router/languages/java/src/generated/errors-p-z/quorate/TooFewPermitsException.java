@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code TooFewPermits}. */
+/**
+ * The semaphore has fewer permits in all than the call asks for. Ask for fewer, or resize it.
+ */
 public class TooFewPermitsException extends QuorateException {
     private static final long serialVersionUID = 1;
 

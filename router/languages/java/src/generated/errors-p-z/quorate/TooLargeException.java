@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code TooLarge}. */
+/**
+ * A name, key, value or command exceeds its size limit.
+ */
 public class TooLargeException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code TypeMismatch}. */
+/**
+ * The name belongs to a primitive of another type.
+ */
 public class TypeMismatchException extends QuorateException {
     private static final long serialVersionUID = 1;
 

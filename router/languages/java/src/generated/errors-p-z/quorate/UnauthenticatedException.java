@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Unauthenticated}. */
+/**
+ * The secret, token or certificate is missing, wrong or no longer valid.
+ */
 public class UnauthenticatedException extends PermissionDeniedException {
     private static final long serialVersionUID = 1;
 

@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Unavailable}. */
+/**
+ * The client reached no node, or no majority of the nodes answered. The call took no effect.
+ */
 public class UnavailableException extends QuorateException {
     private static final long serialVersionUID = 1;
 

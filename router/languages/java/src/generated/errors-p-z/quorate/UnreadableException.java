@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code Unreadable}. */
+/**
+ * A stored key or value does not fit the program's type. The call itself took effect, and the error
+ * has the stored bytes.
+ */
 public class UnreadableException extends QuorateException {
     private static final long serialVersionUID = 1;
 

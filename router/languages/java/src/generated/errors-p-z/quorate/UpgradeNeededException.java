@@ -1,7 +1,10 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code UpgradeNeeded}. */
+/**
+ * The cluster cannot do this yet: its level is too low, or a node lacks the state machine. The text
+ * says what to do. The call took no effect.
+ */
 public class UpgradeNeededException extends QuorateException {
     private static final long serialVersionUID = 1;
 

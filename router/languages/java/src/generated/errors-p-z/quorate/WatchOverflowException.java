@@ -1,7 +1,9 @@
 // Do not edit: `make generated` writes this file from the Python handles.
 package quorate;
 
-/** An error of the kind {@code WatchOverflow}. */
+/**
+ * The watch's buffer overflowed because events were read too slowly. Resume from its position.
+ */
 public class WatchOverflowException extends QuorateException {
     private static final long serialVersionUID = 1;
 

@@ -272,6 +272,7 @@ public final class DistributedBarrier {
          */
         public Step<Long> await(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Wait", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -283,6 +284,7 @@ public final class DistributedBarrier {
          */
         public Step<Round> enter(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Enter", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofRound()));
         }
 
@@ -294,6 +296,7 @@ public final class DistributedBarrier {
          */
         public Step<Void> abort(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Abort", Request.Mode.WRITE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> null);
         }
 
@@ -304,6 +307,7 @@ public final class DistributedBarrier {
          */
         public Step<Void> reset(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Reset", Request.Mode.WRITE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> null);
         }
 
@@ -315,6 +319,7 @@ public final class DistributedBarrier {
         public Step<Optional<Long>> parties(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Parties", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
         }
 
@@ -326,6 +331,7 @@ public final class DistributedBarrier {
         public Step<Long> waiting(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Waiting", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -337,6 +343,7 @@ public final class DistributedBarrier {
         public Step<Boolean> broken(Option... options) {
             return new Request(target, "/quorate.v1.BarrierService/Broken", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

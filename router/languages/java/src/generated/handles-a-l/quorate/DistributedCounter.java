@@ -248,6 +248,7 @@ public final class DistributedCounter {
         public Step<Long> get(Option... options) {
             return new Request(target, "/quorate.v1.CounterService/Get", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -259,6 +260,7 @@ public final class DistributedCounter {
         public Step<Long> set(long n, Option... options) {
             return new Request(target, "/quorate.v1.CounterService/Set", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, n, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -271,6 +273,7 @@ public final class DistributedCounter {
         public Step<Long> add(long n, Option... options) {
             return new Request(target, "/quorate.v1.CounterService/Add", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, n, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -281,6 +284,7 @@ public final class DistributedCounter {
          */
         public Step<Long> increment(Option... options) {
             return new Request(target, "/quorate.v1.CounterService/Increment", Request.Mode.WRITE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -291,6 +295,7 @@ public final class DistributedCounter {
          */
         public Step<Long> decrement(Option... options) {
             return new Request(target, "/quorate.v1.CounterService/Decrement", Request.Mode.WRITE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -302,6 +307,7 @@ public final class DistributedCounter {
         public Step<Long> getAndAdd(long n, Option... options) {
             return new Request(target, "/quorate.v1.CounterService/GetAndAdd", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, n, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 

@@ -530,6 +530,7 @@ public final class DistributedCounterMap<K> {
             return new Request(target, "/quorate.v1.CounterMapService/Get", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -542,6 +543,7 @@ public final class DistributedCounterMap<K> {
             return new Request(target, "/quorate.v1.CounterMapService/Contains", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -567,6 +569,7 @@ public final class DistributedCounterMap<K> {
             return new Request(target, "/quorate.v1.CounterMapService/Set", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, Codec.INT, n, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -580,6 +583,7 @@ public final class DistributedCounterMap<K> {
             return new Request(target, "/quorate.v1.CounterMapService/Add", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, Codec.INT, n, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -591,6 +595,7 @@ public final class DistributedCounterMap<K> {
         public Step<Long> increment(K key, Option... options) {
             return new Request(target, "/quorate.v1.CounterMapService/Increment", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -603,6 +608,7 @@ public final class DistributedCounterMap<K> {
         public Step<Long> decrement(K key, Option... options) {
             return new Request(target, "/quorate.v1.CounterMapService/Decrement", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -615,6 +621,7 @@ public final class DistributedCounterMap<K> {
             return new Request(target, "/quorate.v1.CounterMapService/GetAndAdd", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, Codec.INT, n, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -659,6 +666,7 @@ public final class DistributedCounterMap<K> {
             return new Request(target, "/quorate.v1.CounterMapService/Discard", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -670,6 +678,7 @@ public final class DistributedCounterMap<K> {
         public Step<Optional<Long>> remove(K key, Option... options) {
             return new Request(target, "/quorate.v1.CounterMapService/Remove", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
         }
 

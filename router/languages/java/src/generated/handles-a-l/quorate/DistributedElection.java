@@ -284,6 +284,7 @@ public final class DistributedElection<V> {
         public Step<Term> stand(Option... options) {
             return new Request(target, "/quorate.v1.ElectionService/Stand", Request.Mode.TAKE, options)
                 .option(2, v, "data")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofTerm()));
         }
 
@@ -295,6 +296,7 @@ public final class DistributedElection<V> {
         public Step<Optional<Leadership<V>>> leader(Option... options) {
             return new Request(target, "/quorate.v1.ElectionService/Leader", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofLeadership(v))));
         }
 

@@ -535,6 +535,7 @@ public final class DistributedEtcd {
                 .put(2, Codec.BYTES, key, "key")
                 .option(3, Codec.INT, "revision")
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.BYTES)));
         }
 
@@ -549,6 +550,7 @@ public final class DistributedEtcd {
                 .put(2, Codec.BYTES, key, "key")
                 .option(3, Codec.INT, "revision")
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEtcdEntry())));
         }
 
@@ -753,6 +755,7 @@ public final class DistributedEtcd {
         public Step<EtcdHistory> history(Option... options) {
             return new Request(target, "/quorate.v1.EtcdService/History", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Wire.ofEtcdHistory()));
         }
 

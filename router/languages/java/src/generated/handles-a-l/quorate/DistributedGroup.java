@@ -339,6 +339,7 @@ public final class DistributedGroup<K, V> {
                 .put(2, k, id, "id")
                 .option(3, v, "metadata")
                 .option(4, Codec.SECONDS, "grace")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofMembership(k, v)));
         }
 
@@ -352,6 +353,7 @@ public final class DistributedGroup<K, V> {
                 .put(2, k, id, "id")
                 .option(3, v, "metadata")
                 .option(4, Codec.SECONDS, "grace")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofMembership(k, v))));
         }
 
@@ -364,6 +366,7 @@ public final class DistributedGroup<K, V> {
             return new Request(target, "/quorate.v1.GroupService/Member", Request.Mode.READ, options)
                 .put(2, k, id, "id")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofMember(k, v))));
         }
 
@@ -375,6 +378,7 @@ public final class DistributedGroup<K, V> {
         public Step<Boolean> forget(K id, Option... options) {
             return new Request(target, "/quorate.v1.GroupService/Forget", Request.Mode.WRITE, options)
                 .put(2, k, id, "id")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -392,6 +396,7 @@ public final class DistributedGroup<K, V> {
             return new Request(target, "/quorate.v1.GroupService/Send", Request.Mode.TAKE, options)
                 .put(2, k, id, "id")
                 .put(3, v, value, "value")
+                .turn(Order.Turn.WAIT)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofReply(k, v))));
         }
 
@@ -405,6 +410,7 @@ public final class DistributedGroup<K, V> {
         public Step<Reply<K, V>> sendAny(V value, Option... options) {
             return new Request(target, "/quorate.v1.GroupService/SendAny", Request.Mode.TAKE, options)
                 .put(2, v, value, "value")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofReply(k, v)));
         }
 
@@ -418,6 +424,7 @@ public final class DistributedGroup<K, V> {
         public Step<List<Reply<K, V>>> sendAll(V value, Option... options) {
             return new Request(target, "/quorate.v1.GroupService/SendAll", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.list(1, Wire.ofReply(k, v)));
         }
 

@@ -186,6 +186,7 @@ public final class DistributedIdGenerator {
         public Step<IdRange> take(long count, Option... options) {
             return new Request(target, "/quorate.v1.IdGeneratorService/Take", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, count, "count")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofIdRange()));
         }
 

@@ -616,6 +616,7 @@ public final class DistributedKv<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "revision")
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -630,6 +631,7 @@ public final class DistributedKv<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "revision")
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKvEntry(v))));
         }
 
@@ -643,6 +645,7 @@ public final class DistributedKv<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "revision")
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -658,6 +661,7 @@ public final class DistributedKv<K, V> {
                 .put(2, k, key, "key")
                 .put(3, v, value, "value")
                 .option(4, Codec.INT, "lease")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -671,6 +675,7 @@ public final class DistributedKv<K, V> {
                 .put(2, k, key, "key")
                 .put(3, v, value, "value")
                 .option(4, Codec.INT, "lease")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -685,6 +690,7 @@ public final class DistributedKv<K, V> {
                 .put(3, v, value, "value")
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.INT, "lease")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -698,6 +704,7 @@ public final class DistributedKv<K, V> {
             return new Request(target, "/quorate.v1.KvService/Remove", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "revision")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -718,6 +725,8 @@ public final class DistributedKv<K, V> {
                 .putAll(2, Wire.ofCheck(k, v), checks)
                 .putAll(3, Wire.ofKvStep(k, v), then)
                 .putAll(4, Wire.ofKvStep(k, v), otherwise)
+                .compares(v, 2, 1, 3,
+                    new Comparison.Reader("/quorate.v1.KvService/Get", 4, false))
                 .step(in -> in.one(1, Wire.ofTransactionResult(k, v)));
         }
 
@@ -815,6 +824,7 @@ public final class DistributedKv<K, V> {
         public Step<KvHistory> history(Option... options) {
             return new Request(target, "/quorate.v1.KvService/History", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Wire.ofKvHistory()));
         }
 

@@ -201,6 +201,7 @@ public final class DistributedLatch {
         public Step<Long> countDown(Option... options) {
             return new Request(target, "/quorate.v1.LatchService/CountDown", Request.Mode.WRITE, options)
                 .option(2, Codec.INT, "n")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -214,6 +215,7 @@ public final class DistributedLatch {
          */
         public Step<Void> await(Option... options) {
             return new Request(target, "/quorate.v1.LatchService/Wait", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> null);
         }
 
@@ -236,6 +238,7 @@ public final class DistributedLatch {
         public Step<Void> reset(Option... options) {
             return new Request(target, "/quorate.v1.LatchService/Reset", Request.Mode.WRITE, options)
                 .option(2, Codec.INT, "count")
+                .turn(Order.Turn.WRITE)
                 .step(in -> null);
         }
 

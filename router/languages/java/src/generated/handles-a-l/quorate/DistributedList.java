@@ -364,6 +364,7 @@ public final class DistributedList<V> {
         public Step<Long> append(V value, Option... options) {
             return new Request(target, "/quorate.v1.ListService/Append", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -377,6 +378,7 @@ public final class DistributedList<V> {
             return new Request(target, "/quorate.v1.ListService/Insert", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, index, "index")
                 .put(3, v, value, "value")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -401,6 +403,7 @@ public final class DistributedList<V> {
             return new Request(target, "/quorate.v1.ListService/Get", Request.Mode.READ, options)
                 .put(2, Codec.INT, index, "index")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, v));
         }
 
@@ -414,6 +417,7 @@ public final class DistributedList<V> {
             return new Request(target, "/quorate.v1.ListService/Set", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, index, "index")
                 .put(3, v, value, "value")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -426,6 +430,7 @@ public final class DistributedList<V> {
         public Step<V> pop(Option... options) {
             return new Request(target, "/quorate.v1.ListService/Pop", Request.Mode.WRITE, options)
                 .option(2, Codec.INT, "index")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, v));
         }
 
@@ -438,6 +443,8 @@ public final class DistributedList<V> {
         public Step<Boolean> remove(V value, Option... options) {
             return new Request(target, "/quorate.v1.ListService/Remove", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
+                .compares(v, 0, 0, 2,
+                    new Comparison.Reader("/quorate.v1.ListService/Slice", 4, true))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -456,6 +463,8 @@ public final class DistributedList<V> {
                 .put(2, v, value, "value")
                 .option(3, Codec.INT, "start")
                 .option(4, Wire.ofReadLevel(), "read")
+                .compares(v, 0, 0, 2,
+                    new Comparison.Reader("/quorate.v1.ListService/Slice", 4, true))
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
         }
 

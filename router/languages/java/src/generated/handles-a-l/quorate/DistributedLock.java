@@ -206,6 +206,7 @@ public final class DistributedLock {
         public Step<Optional<Holder>> holder(Option... options) {
             return new Request(target, "/quorate.v1.LockService/Holder", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofHolder())));
         }
 
@@ -218,6 +219,7 @@ public final class DistributedLock {
         public Step<Long> waiting(Option... options) {
             return new Request(target, "/quorate.v1.LockService/Waiting", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -268,6 +270,7 @@ public final class DistributedLock {
          */
         public Step<Grant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.LockService/Acquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofGrant()));
         }
 
@@ -279,6 +282,7 @@ public final class DistributedLock {
          */
         public Step<Optional<Grant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.LockService/TryAcquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofGrant())));
         }
     }

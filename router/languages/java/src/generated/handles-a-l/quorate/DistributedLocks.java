@@ -105,6 +105,7 @@ public final class DistributedLocks {
          */
         public Step<HeldLocks> acquire(Option... options) {
             return new Request(target, "/quorate.v1.LocksService/Acquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofHeldLocks()));
         }
 
@@ -116,6 +117,7 @@ public final class DistributedLocks {
          */
         public Step<Optional<HeldLocks>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.LocksService/TryAcquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofHeldLocks())));
         }
     }

@@ -424,6 +424,7 @@ public final class DistributedLog<V> {
         public Step<Long> append(V value, Option... options) {
             return new Request(target, "/quorate.v1.LogService/Append", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -448,6 +449,7 @@ public final class DistributedLog<V> {
             return new Request(target, "/quorate.v1.LogService/Get", Request.Mode.READ, options)
                 .put(2, Codec.INT, index, "index")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofLogEntry(v))));
         }
 
@@ -462,6 +464,7 @@ public final class DistributedLog<V> {
                 .put(2, Codec.STR, consumer, "consumer")
                 .put(3, Codec.INT, next, "next")
                 .option(4, Codec.BOOL, "back")
+                .turn(Order.Turn.WRITE)
                 .step(in -> null);
         }
 
@@ -474,6 +477,7 @@ public final class DistributedLog<V> {
             return new Request(target, "/quorate.v1.LogService/Saved", Request.Mode.READ, options)
                 .put(2, Codec.STR, consumer, "consumer")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
         }
 
@@ -485,6 +489,7 @@ public final class DistributedLog<V> {
         public Step<Boolean> forget(String consumer, Option... options) {
             return new Request(target, "/quorate.v1.LogService/Forget", Request.Mode.WRITE, options)
                 .put(2, Codec.STR, consumer, "consumer")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -534,6 +539,7 @@ public final class DistributedLog<V> {
         public Step<LogInfo> info(Option... options) {
             return new Request(target, "/quorate.v1.LogService/Info", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Wire.ofLogInfo()));
         }
 

@@ -151,6 +151,7 @@ public final class KvLease<K> {
         public Step<Optional<LeaseInfo>> info(Option... options) {
             return new Request(target, "/quorate.v1.KvLeaseService/Info", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofLeaseInfo())));
         }
     }

@@ -184,6 +184,7 @@ public final class DistributedMachine<K, V> {
             return new Request(target, "/quorate.v1.MachineService/Call", Request.Mode.WRITE, options)
                 .put(2, Codec.STR, command, "command")
                 .putAll(3, v, arguments)
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, v));
         }
 
@@ -197,6 +198,7 @@ public final class DistributedMachine<K, V> {
                 .put(2, Codec.STR, query, "query")
                 .putAll(3, v, arguments)
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, v));
         }
 

@@ -693,6 +693,7 @@ public final class DistributedMap<K, V> {
             return new Request(target, "/quorate.v1.MapService/Get", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -705,6 +706,7 @@ public final class DistributedMap<K, V> {
             return new Request(target, "/quorate.v1.MapService/Entry", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
@@ -717,6 +719,7 @@ public final class DistributedMap<K, V> {
             return new Request(target, "/quorate.v1.MapService/Contains", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -732,6 +735,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -746,6 +750,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
@@ -760,6 +765,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -775,6 +781,7 @@ public final class DistributedMap<K, V> {
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.SECONDS, "ttl")
                 .option(6, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -794,6 +801,8 @@ public final class DistributedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
+                .compares(v, 0, 2, 3,
+                    new Comparison.Reader("/quorate.v1.MapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -808,6 +817,9 @@ public final class DistributedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "revision")
                 .option(4, v, "value")
+                .turn(Order.Turn.WRITE)
+                .compares(v, 0, 2, 4,
+                    new Comparison.Reader("/quorate.v1.MapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -822,6 +834,7 @@ public final class DistributedMap<K, V> {
         public Step<Optional<V>> pop(K key, Option... options) {
             return new Request(target, "/quorate.v1.MapService/Pop", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -835,6 +848,7 @@ public final class DistributedMap<K, V> {
             return new Request(target, "/quorate.v1.MapService/Ttl", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.SECONDS)));
         }
 
@@ -853,6 +867,7 @@ public final class DistributedMap<K, V> {
             return new Request(target, "/quorate.v1.MapService/SetTtl", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, Codec.SECONDS, ttl, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -869,6 +884,7 @@ public final class DistributedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "n")
                 .option(4, Codec.BOOL, "create")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -888,6 +904,7 @@ public final class DistributedMap<K, V> {
                 .put(2, k, key, "key")
                 .put(3, k, member, "member")
                 .option(4, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Wire.ofAdded()));
         }
 
@@ -902,6 +919,7 @@ public final class DistributedMap<K, V> {
         public Step<Map<K, V>> waitFor(Collection<? extends K> keys, Option... options) {
             return new Request(target, "/quorate.v1.MapService/WaitFor", Request.Mode.WRITE, options)
                 .putAll(2, k, keys)
+                .turn(Order.Turn.LOOK)
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
         }
 
@@ -917,6 +935,7 @@ public final class DistributedMap<K, V> {
         public Step<Map<K, Entry<V>>> waitForChange(Map<K, Long> revisions, Option... options) {
             return new Request(target, "/quorate.v1.MapService/WaitForChange", Request.Mode.WRITE, options)
                 .putAll(2, Wire.ofKeyIntPair(k), revisions.entrySet())
+                .turn(Order.Turn.LOOK)
                 .step(in -> in.dict(1, Wire.ofKeyEntryPair(k, v)));
         }
 

@@ -462,6 +462,9 @@ public final class DistributedMultimap<K, V> {
                 .put(2, k, key, "key")
                 .put(3, v, value, "value")
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
+                .compares(v, 0, 2, 3,
+                    new Comparison.Reader("/quorate.v1.MultimapService/Values", 3, true))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -474,6 +477,7 @@ public final class DistributedMultimap<K, V> {
             return new Request(target, "/quorate.v1.MultimapService/ContainsKey", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -487,6 +491,7 @@ public final class DistributedMultimap<K, V> {
             return new Request(target, "/quorate.v1.MultimapService/Put", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, v, value, "value")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -512,6 +517,8 @@ public final class DistributedMultimap<K, V> {
             return new Request(target, "/quorate.v1.MultimapService/Remove", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, v, value, "value")
+                .compares(v, 0, 2, 3,
+                    new Comparison.Reader("/quorate.v1.MultimapService/Values", 3, true))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

@@ -309,6 +309,7 @@ public final class DistributedQueue<V> {
         public Step<Long> offer(V value, Option... options) {
             return new Request(target, "/quorate.v1.QueueService/Offer", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -332,6 +333,7 @@ public final class DistributedQueue<V> {
          */
         public Step<Optional<V>> poll(Option... options) {
             return new Request(target, "/quorate.v1.QueueService/Poll", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -346,6 +348,7 @@ public final class DistributedQueue<V> {
          */
         public Step<V> take(Option... options) {
             return new Request(target, "/quorate.v1.QueueService/Take", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, v));
         }
 
@@ -357,6 +360,7 @@ public final class DistributedQueue<V> {
         public Step<Optional<V>> peek(Option... options) {
             return new Request(target, "/quorate.v1.QueueService/Peek", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 

@@ -239,6 +239,7 @@ public final class DistributedSemaphore {
         public Step<Permit> acquire(Option... options) {
             return new Request(target, "/quorate.v1.SemaphoreService/Acquire", Request.Mode.TAKE, options)
                 .option(2, Codec.INT, "permits")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofPermit()));
         }
 
@@ -251,6 +252,7 @@ public final class DistributedSemaphore {
         public Step<Optional<Permit>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.SemaphoreService/TryAcquire", Request.Mode.TAKE, options)
                 .option(2, Codec.INT, "permits")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofPermit())));
         }
 
@@ -274,6 +276,7 @@ public final class DistributedSemaphore {
         public Step<Long> available(Option... options) {
             return new Request(target, "/quorate.v1.SemaphoreService/Available", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -285,6 +288,7 @@ public final class DistributedSemaphore {
         public Step<PermitCounts> counts(Option... options) {
             return new Request(target, "/quorate.v1.SemaphoreService/Counts", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Wire.ofPermitCounts()));
         }
 

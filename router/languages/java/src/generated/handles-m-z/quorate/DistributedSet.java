@@ -343,6 +343,7 @@ public final class DistributedSet<K> {
             return new Request(target, "/quorate.v1.SetService/Add", Request.Mode.WRITE, options)
                 .put(2, k, element, "element")
                 .option(3, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -354,6 +355,7 @@ public final class DistributedSet<K> {
         public Step<Boolean> remove(K element, Option... options) {
             return new Request(target, "/quorate.v1.SetService/Remove", Request.Mode.WRITE, options)
                 .put(2, k, element, "element")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -366,6 +368,7 @@ public final class DistributedSet<K> {
             return new Request(target, "/quorate.v1.SetService/Contains", Request.Mode.READ, options)
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

@@ -1103,6 +1103,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Get", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -1115,6 +1116,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Entry", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
@@ -1127,6 +1129,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Contains", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -1142,6 +1145,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -1156,6 +1160,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
@@ -1170,6 +1175,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, value, "value")
                 .option(4, Codec.SECONDS, "ttl")
                 .option(5, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -1185,6 +1191,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(4, Codec.INT, revision, "revision")
                 .option(5, Codec.SECONDS, "ttl")
                 .option(6, Codec.BOOL, "session")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -1204,6 +1211,8 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
+                .compares(v, 0, 2, 3,
+                    new Comparison.Reader("/quorate.v1.SortedMapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -1218,6 +1227,9 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "revision")
                 .option(4, v, "value")
+                .turn(Order.Turn.WRITE)
+                .compares(v, 0, 2, 4,
+                    new Comparison.Reader("/quorate.v1.SortedMapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -1232,6 +1244,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Optional<V>> pop(K key, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/Pop", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -1245,6 +1258,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Ttl", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.SECONDS)));
         }
 
@@ -1263,6 +1277,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/SetTtl", Request.Mode.WRITE, options)
                 .put(2, k, key, "key")
                 .put(3, Codec.SECONDS, ttl, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -1279,6 +1294,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Codec.INT, "n")
                 .option(4, Codec.BOOL, "create")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -1298,6 +1314,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .put(3, k, member, "member")
                 .option(4, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Wire.ofAdded()));
         }
 
@@ -1312,6 +1329,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Map<K, V>> waitFor(Collection<? extends K> keys, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/WaitFor", Request.Mode.WRITE, options)
                 .putAll(2, k, keys)
+                .turn(Order.Turn.LOOK)
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
         }
 
@@ -1327,6 +1345,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Map<K, Entry<V>>> waitForChange(Map<K, Long> revisions, Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/WaitForChange", Request.Mode.WRITE, options)
                 .putAll(2, Wire.ofKeyIntPair(k), revisions.entrySet())
+                .turn(Order.Turn.LOOK)
                 .step(in -> in.dict(1, Wire.ofKeyEntryPair(k, v)));
         }
 

@@ -753,6 +753,7 @@ public final class DistributedSortedSet<K> {
             return new Request(target, "/quorate.v1.SortedSetService/Add", Request.Mode.WRITE, options)
                 .put(2, k, element, "element")
                 .option(3, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -764,6 +765,7 @@ public final class DistributedSortedSet<K> {
         public Step<Boolean> remove(K element, Option... options) {
             return new Request(target, "/quorate.v1.SortedSetService/Remove", Request.Mode.WRITE, options)
                 .put(2, k, element, "element")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -776,6 +778,7 @@ public final class DistributedSortedSet<K> {
             return new Request(target, "/quorate.v1.SortedSetService/Contains", Request.Mode.READ, options)
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

@@ -400,6 +400,7 @@ public final class DistributedTree<V> {
                 .option(4, Codec.BOOL, "recursive")
                 .option(5, Codec.BOOL, "session")
                 .option(6, Codec.BOOL, "sequential")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.STR)));
         }
 
@@ -431,6 +432,7 @@ public final class DistributedTree<V> {
             return new Request(target, "/quorate.v1.TreeService/Get", Request.Mode.READ, options)
                 .put(2, Codec.STR, path, "path")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -443,6 +445,7 @@ public final class DistributedTree<V> {
             return new Request(target, "/quorate.v1.TreeService/Entry", Request.Mode.READ, options)
                 .put(2, Codec.STR, path, "path")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
@@ -455,6 +458,7 @@ public final class DistributedTree<V> {
             return new Request(target, "/quorate.v1.TreeService/Contains", Request.Mode.READ, options)
                 .put(2, Codec.STR, path, "path")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -469,6 +473,7 @@ public final class DistributedTree<V> {
                 .put(2, Codec.STR, path, "path")
                 .put(3, v, value, "value")
                 .option(4, Codec.INT, "revision")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
         }
 

@@ -313,6 +313,7 @@ public final class DistributedValue<V> {
         public Step<Optional<V>> get(Option... options) {
             return new Request(target, "/quorate.v1.ValueService/Get", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -324,6 +325,7 @@ public final class DistributedValue<V> {
         public Step<Optional<Entry<V>>> entry(Option... options) {
             return new Request(target, "/quorate.v1.ValueService/Entry", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEntry(v))));
         }
 
@@ -336,6 +338,7 @@ public final class DistributedValue<V> {
             return new Request(target, "/quorate.v1.ValueService/Set", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
                 .option(3, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -349,6 +352,7 @@ public final class DistributedValue<V> {
             return new Request(target, "/quorate.v1.ValueService/GetAndSet", Request.Mode.WRITE, options)
                 .put(2, v, value, "value")
                 .option(3, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, v)));
         }
 
@@ -362,6 +366,7 @@ public final class DistributedValue<V> {
                 .put(2, v, value, "value")
                 .put(3, Codec.INT, revision, "revision")
                 .option(4, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -381,6 +386,8 @@ public final class DistributedValue<V> {
                 .put(2, v, old, "old")
                 .put(3, v, updated, "updated")
                 .option(4, Codec.SECONDS, "ttl")
+                .compares(v, 0, 0, 2,
+                    new Comparison.Reader("/quorate.v1.ValueService/Get", 2, false))
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -393,6 +400,7 @@ public final class DistributedValue<V> {
         public Step<Boolean> unset(Option... options) {
             return new Request(target, "/quorate.v1.ValueService/Unset", Request.Mode.WRITE, options)
                 .option(2, Codec.INT, "revision")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

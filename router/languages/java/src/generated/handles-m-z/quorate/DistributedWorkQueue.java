@@ -544,6 +544,7 @@ public final class DistributedWorkQueue<V> {
                 .option(3, Codec.INT, "priority")
                 .option(4, Codec.SECONDS, "delay")
                 .option(5, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -577,6 +578,7 @@ public final class DistributedWorkQueue<V> {
         public Step<Task<V>> take(Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/Take", Request.Mode.TAKE, options)
                 .option(2, Codec.SECONDS, "limit")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofTask(v)));
         }
 
@@ -589,6 +591,7 @@ public final class DistributedWorkQueue<V> {
         public Step<Optional<Task<V>>> tryTake(Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/TryTake", Request.Mode.TAKE, options)
                 .option(2, Codec.SECONDS, "limit")
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofTask(v))));
         }
 
@@ -602,6 +605,7 @@ public final class DistributedWorkQueue<V> {
             return new Request(target, "/quorate.v1.WorkQueueService/TakeMany", Request.Mode.TAKE, options)
                 .put(2, Codec.INT, n, "n")
                 .option(3, Codec.SECONDS, "limit")
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.list(1, Wire.ofTask(v)));
         }
 
@@ -653,6 +657,7 @@ public final class DistributedWorkQueue<V> {
         public Step<WorkLimits> limits(Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/Limits", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Wire.ofWorkLimits()));
         }
 
@@ -665,6 +670,7 @@ public final class DistributedWorkQueue<V> {
         public Step<Boolean> retry(long id, Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/Retry", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, id, "id")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -677,6 +683,7 @@ public final class DistributedWorkQueue<V> {
         public Step<Boolean> remove(long id, Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/Remove", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, id, "id")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -689,6 +696,7 @@ public final class DistributedWorkQueue<V> {
             return new Request(target, "/quorate.v1.WorkQueueService/Get", Request.Mode.READ, options)
                 .put(2, Codec.INT, id, "id")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofTaskInfo(v))));
         }
 
@@ -700,6 +708,7 @@ public final class DistributedWorkQueue<V> {
         public Step<WorkStats> stats(Option... options) {
             return new Request(target, "/quorate.v1.WorkQueueService/Stats", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Wire.ofWorkStats()));
         }
 

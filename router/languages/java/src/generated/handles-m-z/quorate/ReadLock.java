@@ -98,6 +98,7 @@ public final class ReadLock {
          */
         public Step<ReadGrant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.ReadLockService/Acquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofReadGrant()));
         }
 
@@ -109,6 +110,7 @@ public final class ReadLock {
          */
         public Step<Optional<ReadGrant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.ReadLockService/TryAcquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofReadGrant())));
         }
     }

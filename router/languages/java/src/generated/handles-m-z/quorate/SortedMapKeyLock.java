@@ -133,6 +133,7 @@ public final class SortedMapKeyLock {
         public Step<Optional<Holder>> holder(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapKeyLockService/Holder", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofHolder())));
         }
 
@@ -145,6 +146,7 @@ public final class SortedMapKeyLock {
         public Step<Long> waiting(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapKeyLockService/Waiting", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -159,6 +161,7 @@ public final class SortedMapKeyLock {
          */
         public Step<KeyGrant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapKeyLockService/Acquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofKeyGrant()));
         }
 
@@ -170,6 +173,7 @@ public final class SortedMapKeyLock {
          */
         public Step<Optional<KeyGrant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapKeyLockService/TryAcquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyGrant())));
         }
     }

@@ -98,6 +98,7 @@ public final class WriteLock {
          */
         public Step<WriteGrant> acquire(Option... options) {
             return new Request(target, "/quorate.v1.WriteLockService/Acquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WAIT)
                 .step(in -> in.one(1, Wire.ofWriteGrant()));
         }
 
@@ -109,6 +110,7 @@ public final class WriteLock {
          */
         public Step<Optional<WriteGrant>> tryAcquire(Option... options) {
             return new Request(target, "/quorate.v1.WriteLockService/TryAcquire", Request.Mode.TAKE, options)
+                .turn(Order.Turn.WRITE)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofWriteGrant())));
         }
     }

@@ -1,8 +1,12 @@
 package quorate;
 
 import java.io.ByteArrayOutputStream;
+import java.nio.ByteBuffer;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
 
 /** A call on the batch stream. Once it is started, only the link's loop changes it. */
 final class Call {
@@ -14,11 +18,16 @@ final class Call {
     final Request request;
     /** Whether it goes on when its caller gives up. */
     final boolean outlives;
+    /** The one that made it. */
+    final long thread = Thread.currentThread().getId();
     private final Link link;
     private final List<Request.Part> parts;
     private final boolean isTransaction;
     private QuorateException givenUp;
     private int part;
+    /** The request with stored forms in place of the values that it looks for; null if it has none. */
+    private byte[] rewritten;
+    private final Set<ByteBuffer> tried = new HashSet<>();
     Session session;
     /** 0 unless a part is under way. */
     long id;
@@ -31,7 +40,7 @@ final class Call {
         outlives = !isTransaction && !(request.ended.isEmpty() && request.limited.isEmpty());
     }
 
-    byte[] bytes() { return parts.get(part).bytes(); }
+    byte[] bytes() { return rewritten == null ? parts.get(part).bytes() : rewritten; }
 
     int weight() { return bytes().length + OVERHEAD_BYTES; }
 
@@ -45,11 +54,46 @@ final class Call {
         }
         request.ended.forEach(isTransaction ? Held::suspend : Held::end);
         request.limited.forEach(Held::limit);
-        link.loop.execute(() -> link.submit(this));
+        link.loop.execute(() -> link.order.enter(this));
         if (request.timeout != null) {
             link.unless(outcome, request.timeout, () -> giveUp(link.timedOut()));
         }
         return this;
+    }
+
+    /** Its turn has come. */
+    void begin() { prepare(0); }
+
+    private void prepare(int at) {
+        if (at == request.comparisons.size() || !request.comparisons.get(at).isFirst()) link.submit(this);
+        else search(request.comparisons.get(at), form -> prepare(at + 1));
+    }
+
+    /** Puts a stored form of the value into the request. {@code then} gets it, or null if there is none. */
+    private void search(Comparison sought, Consumer<byte[]> then) {
+        var found = sought.find(Set.copyOf(tried));
+        outcome.thenRun(() -> found.cancel(false));
+        found.whenCompleteAsync((form, error) -> {
+            if (outcome.isDone()) return;
+            if (error == null) {
+                if (form != null) rewritten = sought.replace(bytes(), form);
+                then.accept(form);
+            } else if (error instanceof QuorateException own) {
+                if (own.retry == Retry.AMBIGUOUS) own.retry = Retry.SAFE; // Only the read was cut off.
+                finish(own);
+            } else {
+                finish(new FailedException("cannot compare the values: " + error, Retry.SAFE).because(error));
+            }
+        }, link.loop);
+    }
+
+    private void retry(byte[] form) {
+        if (form == null) {
+            finish(null);
+        } else {
+            tried.add(ByteBuffer.wrap(form));
+            link.submit(this);
+        }
     }
 
     /** The outcome will be this reason, unless it is too late. */
@@ -66,11 +110,10 @@ final class Call {
                 session.giveUp(id);
             }
             if (request.mode == Request.Mode.TAKE) {
-                link.unless(outcome, link.timeout,
-                    () -> outcome.complete(unknown("it was not withdrawn in time")));
+                link.unless(outcome, link.timeout, () -> conclude(unknown("it was not withdrawn in time")));
             } else {
                 if (request.mode != Request.Mode.READ) reason.retry = Retry.AMBIGUOUS;
-                outcome.complete(reason);
+                conclude(reason);
             }
         });
     }
@@ -84,6 +127,9 @@ final class Call {
         } else if (error == null && givenUp == null && part + 1 < parts.size()) {
             part++;
             link.submit(this);
+        } else if (error == null && givenUp == null && response.length == 0 // False is an absent field.
+            && !request.comparisons.isEmpty() && !request.comparisons.get(0).isFirst()) {
+            search(request.comparisons.get(0), this::retry);
         } else {
             finish(error);
         }
@@ -113,6 +159,10 @@ final class Call {
         if (isTransaction) request.ended.forEach(held -> held.resume(error));
         request.limited.keySet().forEach(Held::limited);
         if (!request.limited.isEmpty() && session != null) session.ping();
-        outcome.complete(error);
+        conclude(error);
+    }
+
+    private void conclude(QuorateException error) {
+        if (outcome.complete(error)) link.order.leave(this);
     }
 }

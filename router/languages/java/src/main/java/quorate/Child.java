@@ -2,11 +2,14 @@ package quorate;
 
 import java.io.IOException;
 import java.util.Map;
-import java.util.Optional;
+import java.util.Objects;
 import java.util.UUID;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionException;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.regex.Pattern;
 
 /** The process {@code quorate proxy --child}. It ends by itself after this program, when its stdin closes. */
@@ -16,7 +19,6 @@ final class Child {
     final String secret = UUID.randomUUID().toString();
     private final ProcessBuilder command;
     private Process process;
-    private String address;
     private boolean isClosed;
 
     Child(String program, String url, String token) {
@@ -37,46 +39,73 @@ final class Child {
         }
     }
 
-    /** Starts the process unless it runs. */
-    String address() {
-        if (address != null && process.isAlive()) return address;
-        address = null;
+    /**
+     * Starts a process, and returns its address. Each session has its own: that of a failed session may be
+     * frozen, and it holds nothing that the program may still use.
+     */
+    String replace() {
         var started = start();
-        var complaint =
-            CompletableFuture.supplyAsync(() -> started.errorReader().lines().reduce("", (kept, line) -> {
+        var complaint = read(() -> started.errorReader().lines().reduce("", (kept, line) -> {
             System.err.println(line);
             return kept.substring(Math.max(0, kept.length() - KEPT_CHARS)) + " " + line;
-        }), Link.CALLBACKS);
-        var ready = CompletableFuture.supplyAsync(
-            () -> started.inputReader().lines().filter(line -> line.startsWith(READY))
-                .findFirst(), Link.CALLBACKS
-        ).completeOnTimeout(Optional.empty(), START_SECONDS, TimeUnit.SECONDS).join();
-        if (ready.isPresent()) return address = ready.get().substring(READY.length()).strip();
-        String why = complaint.completeOnTimeout(" it does not answer", END_SECONDS, TimeUnit.SECONDS).join();
-        if (started.destroyForcibly().onExit().join().exitValue() == 2) {
+        }));
+        var ready = read(() -> started.inputReader().lines().filter(line -> line.startsWith(READY))
+            .findFirst().orElse(null));
+        String line = await(ready, START_SECONDS);
+        if (line != null) return line.substring(READY.length()).strip();
+        String why = Objects.requireNonNullElse(await(complaint, END_SECONDS), " it does not answer");
+        if (end(started, END_SECONDS) && started.exitValue() == 2) {
             throw QuorateException.invalid("`quorate proxy` refuses its settings:" + why);
         }
         throw new UnavailableException("`quorate proxy` did not start:" + why, Retry.SAFE);
     }
 
+    private static Future<String> read(Callable<String> reader) {
+        var task = new FutureTask<>(reader);
+        Workers.daemons("quorate-child").newThread(task).start();
+        return task;
+    }
+
+    /** Returns null if the process has said nothing by then. */
+    private static String await(Future<String> text, int seconds) {
+        try {
+            return text.get(seconds, TimeUnit.SECONDS);
+        } catch (ExecutionException | InterruptedException | TimeoutException silence) {
+            return null;
+        }
+    }
+
     private synchronized Process start() {
-        if (isClosed) throw new ClientClosedException("the client is closed", Retry.NEVER);
+        if (isClosed) throw Link.closed();
+        if (process != null) end(process, 0);
         try {
             return process = command.start();
         } catch (IOException error) {
-            throw new UnavailableException(error.getMessage()
-                + ". Install quorate[proxy], or set QUORATE_PROGRAM or QUORATE_PROXY", Retry.SAFE);
+            throw new UnavailableException(error.getMessage() + ". Put the command of Quorate's Python "
+                + "package in PATH or QUORATE_PROGRAM, set QUORATE_PROXY, or use quorate+grpc://", Retry.SAFE);
+        }
+    }
+
+    /** Gives the process that time to end by itself, and then kills it. Returns whether it has ended. */
+    private static boolean end(Process process, int seconds) {
+        boolean wasInterrupted = Thread.interrupted();
+        try {
+            process.getOutputStream().close();
+            if (process.waitFor(seconds, TimeUnit.SECONDS)) return true;
+            process.descendants().forEach(ProcessHandle::destroyForcibly); // It may be a script.
+            process.toHandle().destroyForcibly();
+            return process.waitFor(END_SECONDS, TimeUnit.SECONDS);
+        } catch (IOException | InterruptedException error) {
+            wasInterrupted |= error instanceof InterruptedException;
+            process.toHandle().destroyForcibly();
+            return false;
+        } finally {
+            if (wasInterrupted) Thread.currentThread().interrupt();
         }
     }
 
     synchronized void close() {
         isClosed = true;
-        if (process == null) return;
-        try {
-            process.getOutputStream().close();
-            process.onExit().orTimeout(END_SECONDS, TimeUnit.SECONDS).join();
-        } catch (IOException | CompletionException stuck) {
-            process.destroyForcibly().onExit().join();
-        }
+        if (process != null) end(process, END_SECONDS);
     }
 }

@@ -1,6 +1,5 @@
 package quorate;
 
-import io.grpc.ClientCall;
 import java.lang.ref.Cleaner;
 import java.time.Duration;
 import java.util.Iterator;
@@ -9,9 +8,7 @@ import java.util.NoSuchElementException;
 import java.util.Optional;
 import java.util.Spliterator;
 import java.util.Spliterators;
-import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -24,31 +21,23 @@ import java.util.stream.StreamSupport;
  * not fit its type, reading can go on.
  */
 public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
-    /** A response, or else the end of a gRPC call with its error, if any. */
-    private record Arrival(Fields response, QuorateException error) {}
-
-    private static final int WINDOW = 32;
-    private static final Cleaner CLEANER = Cleaner.create();
+    private static final long PAUSE_MICROS = 100_000;
     final Request request;
     private final Function<Fields, T> read;
-    /** Does not count, since the files may have changed after it. */
-    private final QuorateException oldRefusal;
-    private BlockingQueue<Arrival> arrivals;
-    /** Acts on the gRPC call, on the loop, unless its connection is gone. Null between two calls. */
-    private Consumer<Consumer<ClientCall<byte[], byte[]>>> call;
+    /** Null between two gRPC calls. */
+    private Feed feed;
     private volatile Cleaner.Cleanable cancel;
-    private volatile boolean isClosed;
-    private Session reading;
+    private Runnable wake = () -> {};
     private QuorateException failure;
     private Fields next;
     private boolean mustAsk;
-    private long pauseUntil;
+    private long pauseUntil = Long.MIN_VALUE;
+    volatile boolean isClosed;
     boolean hasBegun;
 
     Cursor(Request request, Function<Fields, T> read) {
         this.request = request.checked();
         this.read = read;
-        oldRefusal = request.link.refusal;
     }
 
     /** Whether the request may be sent again after its session has ended. */
@@ -59,76 +48,71 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     /** The reader is done with this response. */
     void passed(Fields response) { hasBegun = true; }
 
-    private void begin(long deadline) {
-        var session = reading = Link.await(request.link.ready, deadline);
-        // gRPC must not refer to the cursor, or a forgotten one would never be cleaned.
-        var queue = arrivals = new LinkedBlockingQueue<>();
-        var begun = session.stream(request.path, WINDOW,
-            response -> queue.add(new Arrival(response, null)), error -> queue.add(new Arrival(null, error)));
-        begun.sendMessage(request.bytes(session));
-        if (request.mode != Request.Mode.PULL) begun.halfClose();
-        call = action -> session.link.loop.execute(() -> {
-            if (!session.isOver) action.accept(begun);
-        });
-        var own = call;
-        cancel = CLEANER.register(this, () -> own.accept(it -> it.cancel("closed", null)));
+    final void onArrival(Runnable action) {
+        wake = action;
+        if (feed != null) feed.wake = action;
+    }
+
+    private void begin() {
+        var own = feed = new Feed(request, wake);
+        var link = request.link;
+        long now = Clock.now();
+        link.loop.schedule(() -> link.submit(own), Math.max(pauseUntil, now) - now, TimeUnit.MICROSECONDS);
+        pauseUntil = Math.max(pauseUntil, now) + PAUSE_MICROS;
+        cancel = Link.CLEANER.register(this, own::cancel);
         if (isClosed) cancel.clean();
     }
 
-    /** Waits for one response, or for the end of the gRPC call. */
-    final void receive(long deadline) {
+    /** Waits for one response, or for the end of the gRPC call. Returns false if neither comes in time. */
+    final boolean receive(long deadline) {
         if (failure != null) throw failure;
-        Arrival arrival;
+        if (feed == null) begin();
+        if (mustAsk) feed.ask();
+        mustAsk = false;
+        Feed.Arrival arrival;
         try {
-            if (call == null) {
-                TimeUnit.MICROSECONDS.sleep(Math.min(pauseUntil, deadline) - Link.now());
-                pauseUntil = Link.now() + 100_000;
-                var refusal = request.link.refusal;
-                if (request.link.ready.isDone()) begin(deadline);
-                else if (Link.now() >= deadline) throw request.link.timedOut();
-                else if (refusal != null && refusal != oldRefusal) throw refusal.copy();
-                return;
-            }
-            if (mustAsk) call.accept(it -> it.sendMessage(new byte[0]));
-            mustAsk = false;
-            arrival = arrivals.poll(Math.min(deadline - Link.now(), 1_000_000), TimeUnit.MICROSECONDS);
+            long now = Clock.now();
+            arrival = feed.arrivals.poll(Math.max(deadline, now) - now, TimeUnit.MICROSECONDS);
         } catch (InterruptedException error) {
             throw QuorateException.interrupted();
         }
-        if (arrival == null) {
-            if (Link.now() >= deadline && !reading.isOver) throw QuorateException.timedOut();
-            if (!reading.isOver) return;
-            // gRPC may withhold the call's end behind responses that can no longer be asked for.
-            arrival = new Arrival(null, new UnavailableException("the session has ended", Retry.SAFE));
-        }
-        var error = arrival.error;
-        if (arrival.response != null) {
-            call.accept(it -> it.request(1));
-            if (hasItem(arrival.response)) next = arrival.response;
-            else passed(arrival.response);
+        if (arrival == null) return false;
+        var error = arrival.error();
+        if (arrival.response() != null) {
+            feed.makeRoom();
+            if (hasItem(arrival.response())) next = arrival.response();
+            else passed(arrival.response());
         } else if (error == null) {
             close();
-        } else if ((error instanceof UnavailableException || error instanceof SessionLostException)
-            && resumes()) {
+        } else if (isOutage(error) && resumes()) {
             cancel.clean();
-            call = null;
+            feed = null;
         } else {
             failure = (QuorateException) error.fillInStackTrace();
         }
+        return true;
     }
 
-    static long deadline(Duration time) {
-        return Link.now() + Link.micros(time == null ? Quorate.FOREVER : time);
+    private static boolean isOutage(QuorateException error) {
+        return error instanceof SessionLostException
+            || error instanceof UnavailableException && error.retry != Retry.NEVER;
     }
 
-    private boolean fetch(Duration time) {
-        for (long deadline = deadline(time); next == null && !isClosed; ) receive(deadline);
+    /** Returns whether there is an item by then. */
+    final boolean fetch(long deadline) {
+        while (next == null && !isClosed) {
+            if (!receive(deadline)) return false;
+        }
         return next != null;
     }
 
     /** Waits for the next item. Returns false at the end, and after {@link #close}. */
     @Override
-    public final boolean hasNext() { return fetch(request.timeout); }
+    public final boolean hasNext() {
+        boolean hasItem = fetch(Clock.deadline(request.timeout));
+        if (!hasItem && !isClosed) throw request.link.timedOut();
+        return hasItem;
+    }
 
     @Override
     public final T next() {
@@ -142,11 +126,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
 
     /** Returns the next item, or nothing if none comes in this time. */
     public final Optional<T> poll(Duration time) {
-        try {
-            return fetch(time) ? Optional.ofNullable(next()) : Optional.empty();
-        } catch (TimedOutException none) {
-            return Optional.empty();
-        }
+        return fetch(Clock.deadline(time)) ? Optional.ofNullable(next()) : Optional.empty();
     }
 
     @Override
@@ -166,13 +146,11 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     }
 
     /**
-     * Passes each item to the listener, in order, on a thread of its own. The future ends with the items, or
-     * with the first error. Cancelling it closes the cursor.
+     * Passes each item to the listener, in order, as a {@link Quorate.Builder#executor callback}. The future
+     * ends with the items, or with the first error. Cancelling it closes the cursor.
      */
     public final CompletableFuture<Void> listen(Consumer<? super T> listener) {
-        var future = CompletableFuture.runAsync(() -> forEach(listener), Link.CALLBACKS);
-        future.whenComplete((none, error) -> close());
-        return future;
+        return new Listening<>(this, request.link.threads::callBack, listener).start();
     }
 
     /** Ends the iteration. Any thread may call it. */

@@ -3,37 +3,38 @@ package quorate;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import io.grpc.ChannelCredentials;
-import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
-import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
-import io.grpc.netty.shaded.io.netty.channel.ChannelOption;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.URLDecoder;
 import java.nio.file.FileSystemException;
-import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.UUID;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /** Where sessions are opened: at nodes, at a proxy that runs already, or at a child process. */
 final class Endpoints {
-    record Connection(String address, ManagedChannel channel, String secret, String hint) {}
+    record Connection(String address, ManagedChannel channel, String secret, String hint, String affinity) {}
 
     private static final Pattern URL =
         Pattern.compile("quorate(s)?(\\+grpc)?://([^/?#@]+)(?:/([^/?#]*))?(?:\\?([^#]*))?");
     final String namespace;
     private final List<String> addresses = new ArrayList<>();
     private final Map<String, String> files = new HashMap<>();
-    private final boolean isDirect, hasTls;
+    final boolean isDirect;
+    private final boolean hasTls;
     private final String secret, secretFile;
     private Child child;
+    /** By whether they are for Unix sockets. */
+    private final Map<Boolean, Channels> channels = new HashMap<>();
+    private boolean isClosed;
 
     Endpoints(Quorate.Builder settings) {
         String url = setting(settings.url, "QUORATE_URL"), proxy = setting(settings.proxy, "QUORATE_PROXY");
@@ -90,29 +91,26 @@ final class Endpoints {
     int count() { return Math.max(1, addresses.size()); }
 
     /** Blocks. Reads all files anew, since they may have been replaced. */
-    Connection next() {
+    Connection next(Threads threads) {
         Collections.rotate(addresses, 1);
         try {
-            String address = child == null ? addresses.get(0) : child.address();
+            String address = child == null ? addresses.get(0) : child.replace();
             String shown = secret != null || secretFile == null
                 ? secret : new String(Tls.read(secretFile), UTF_8).strip();
-            boolean isUnix = address.startsWith("unix:");
+            boolean isUnix = address.startsWith(Channels.UNIX);
             if (shown != null && !hasTls && !isUnix) checkPrivate(address);
-            var builder = isUnix
-                ? Grpc.newChannelBuilder("unix://" + Path.of(address.substring(5)).toUri()
-                    .getRawPath(), credentials())
-                    .overrideAuthority("localhost")
-                : Grpc.newChannelBuilder(address, credentials());
-            builder.proxyDetector(any -> null).disableRetry().maxInboundMessageSize(Integer.MAX_VALUE);
-            if (isUnix && builder instanceof NettyChannelBuilder netty) {
-                netty.withOption(ChannelOption.SO_KEEPALIVE, null); // Netty would warn of it.
-            }
-            return new Connection(address, builder.build(), shown, hint());
+            var channel = channels(threads, isUnix).open(address, credentials());
+            return new Connection(address, channel, shown, hint(), UUID.randomUUID().toString());
         } catch (FileSystemException error) {
             throw QuorateException.invalid("the credentials cannot be read: " + error).because(error);
         } catch (IOException error) {
             throw new UnavailableException(error.toString(), Retry.SAFE).because(error);
         }
+    }
+
+    private synchronized Channels channels(Threads threads, boolean isUnix) {
+        if (isClosed) throw Link.closed();
+        return channels.computeIfAbsent(isUnix, any -> new Channels(threads, isUnix));
     }
 
     private void checkPrivate(String address) throws IOException {
@@ -143,6 +141,11 @@ final class Endpoints {
     }
 
     void close() {
+        synchronized (this) {
+            channels.values().forEach(Channels::close);
+            channels.clear();
+            isClosed = true;
+        }
         if (child != null) child.close();
     }
 }

@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.function.Function;
+import java.util.function.UnaryOperator;
 
 /** A message of Protocol Buffers that is being written or read. */
 final class Fields {
@@ -41,6 +42,16 @@ final class Fields {
     }
 
     void remove(int number) { fields.removeIf(field -> field.number == number); }
+
+    /** Replaces the bytes of one of the fields with that number. */
+    void change(int number, int index, UnaryOperator<byte[]> change) {
+        for (var all = fields.listIterator(); all.hasNext(); ) {
+            var field = all.next();
+            if (field.number == number && index-- == 0) {
+                all.set(new Field(number, change.apply((byte[]) field.raw)));
+            }
+        }
+    }
 
     byte[] bytes() {
         var out = new ByteArrayOutputStream(128);

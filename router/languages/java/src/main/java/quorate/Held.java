@@ -48,7 +48,7 @@ public abstract class Held implements AutoCloseable {
     /** For how long nobody else can get it, even if nothing renews the lease. Zero unless it is valid. */
     public final Duration remaining() {
         synchronized (lock) {
-            long left = isLost() || isEnded || suspensions > 0 ? 0 : until - Link.now();
+            long left = isLost() || isEnded || suspensions > 0 ? 0 : until - Clock.now();
             return Duration.of(Math.max(0, left), ChronoUnit.MICROS);
         }
     }
@@ -56,9 +56,9 @@ public abstract class Held implements AutoCloseable {
     /** Whether it ended before the program let go of it. That is final. */
     public final boolean isLost() {
         synchronized (lock) {
-            if (!isLost && !isEnded && suspensions == 0 && (session.isOver || Link.now() >= until)) {
+            if (!isLost && !isEnded && suspensions == 0 && (session.isOver || Clock.now() >= until)) {
                 isLost = true;
-                listeners.forEach(Link.CALLBACKS::execute);
+                listeners.forEach(session.link.threads.alarms::execute);
                 forget();
             }
             return isLost;
@@ -66,12 +66,13 @@ public abstract class Held implements AutoCloseable {
     }
 
     /**
-     * Runs the listener once, on another thread, when it is lost or if it already is. A release is no loss.
+     * Runs the listener once when it is lost, or if it already is. A release is no loss. The listener has a
+     * thread that no callback of a future holds up, and should return soon.
      */
     public final void onLost(Runnable listener) {
         Objects.requireNonNull(listener);
         synchronized (lock) {
-            if (isLost()) Link.CALLBACKS.execute(listener);
+            if (isLost()) session.link.threads.alarms.execute(listener);
             else if (!isEnded) listeners.add(listener);
         }
     }
@@ -101,13 +102,13 @@ public abstract class Held implements AutoCloseable {
     private void lastsUntil(long time) {
         until = time;
         if (timer != null) timer.cancel(false);
-        timer = session.link.loop.schedule(() -> isLost(), time - Link.now() + 1, TimeUnit.MICROSECONDS);
+        timer = session.link.loop.schedule(() -> isLost(), time - Clock.now() + 1, TimeUnit.MICROSECONDS);
         isLost();
     }
 
     void promised(long pingedAt, long time) {
         synchronized (lock) {
-            if (isLost() || isEnded || Link.now() >= until) return;
+            if (isLost() || isEnded || Clock.now() >= until) return;
             // During a transaction the service promises nothing, but its earlier promise stands.
             if (time == 0 && (suspensions > 0 || pingedAt <= resumedAt)) return;
             if (limits == 0 && pingedAt > limitedAt) cap = Long.MAX_VALUE;
@@ -136,7 +137,7 @@ public abstract class Held implements AutoCloseable {
             if (error == null) end();
             else if (error.retry == Retry.AMBIGUOUS) until = 0;
             suspensions--;
-            resumedAt = Link.now();
+            resumedAt = Clock.now();
             isLost();
         }
     }
@@ -144,7 +145,7 @@ public abstract class Held implements AutoCloseable {
     void limit(Duration limit) {
         synchronized (lock) {
             limits++;
-            cap = Math.min(cap, Link.now() + Link.micros(limit) / 100 * 98); // Clocks drift.
+            cap = Math.min(cap, Clock.now() + Clock.micros(limit) / 100 * 98); // Clocks drift.
             lastsUntil(Math.min(until, cap));
         }
     }
@@ -152,7 +153,7 @@ public abstract class Held implements AutoCloseable {
     void limited() {
         synchronized (lock) {
             limits--;
-            limitedAt = Link.now() - 1;
+            limitedAt = Clock.now() - 1;
         }
     }
 }

@@ -2,18 +2,18 @@ package quorate;
 
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 
-/**
- * The future of a call, or a later stage of one that takes. Whoever ends it early withdraws the call first.
- */
+/** The future of a call, or a later stage of it. Whoever ends the first early withdraws the call first. */
 final class Pending<T> extends CompletableFuture<T> {
     private final Call call;
     private final Pending<?> first;
-    private volatile QuorateException withdrawal;
+    private final AtomicReference<QuorateException> withdrawal = new AtomicReference<>();
     private Supplier<T> decode;
     private Runnable deliver;
 
@@ -21,9 +21,15 @@ final class Pending<T> extends CompletableFuture<T> {
         this.call = call;
         this.decode = decode;
         first = this;
-        call.outcome.thenAcceptAsync(error -> {
-            if (error == null || error != withdrawal) delivery().run();
-        }, Link.CALLBACKS);
+        var threads = call.request.link.threads;
+        call.outcome.thenAccept(error -> {
+            if (isWithdrawn()) return;
+            // Pings name a grant only once it is decoded, and its lease must not wait for other callbacks.
+            if (error == null && (takes() || call.request.session != null)) {
+                threads.chores.execute(this::delivery);
+            }
+            threads.callBack(() -> delivery().run());
+        });
     }
 
     private Pending(Pending<?> first) {
@@ -44,31 +50,83 @@ final class Pending<T> extends CompletableFuture<T> {
         return deliver;
     }
 
-    private synchronized CompletableFuture<QuorateException> withdraw() {
-        if (withdrawal == null) {
-            call.giveUp(withdrawal = new CancelledException("the caller gave up", Retry.SAFE));
-        }
+    private boolean takes() { return call.request.mode == Request.Mode.TAKE; }
+
+    /** Ending a later stage withdraws only a call that takes, since nobody would get its result. */
+    private boolean withdraws() { return this == first || takes(); }
+
+    /** Needs the outcome. */
+    private boolean isWithdrawn() {
+        var error = call.outcome.join();
+        return error != null && error == first.withdrawal.get();
+    }
+
+    private CompletableFuture<QuorateException> withdraw() {
+        var reason = new CancelledException("the caller gave up", Retry.SAFE);
+        if (first.withdrawal.compareAndSet(null, reason)) call.giveUp(reason);
         return call.outcome;
     }
 
     private boolean end(BooleanSupplier early) {
-        if (first.isDone()) return early.getAsBoolean();
-        if (first.withdraw().join() != first.withdrawal) first.delivery().run();
+        if (first.isDone() || !withdraws()) return early.getAsBoolean();
+        withdraw().join();
+        if (!isWithdrawn()) first.delivery().run();
         boolean hasEnded = early.getAsBoolean();
         first.delivery().run();
         return hasEnded;
     }
 
     private CompletableFuture<T> after(long time, TimeUnit unit, Runnable end) {
-        call.request.link.unless(this, Duration.ofNanos(unit.toNanos(time)),
-            () -> Link.CALLBACKS.execute(() -> first.withdraw().thenRunAsync(end, Link.CALLBACKS)));
+        var link = call.request.link;
+        link.unless(this, Duration.ofNanos(unit.toNanos(time)), () -> {
+            if (withdraws()) withdraw().thenRun(() -> link.threads.callBack(end));
+            else link.threads.callBack(end);
+        });
         return this;
     }
 
-    @Override
-    public <U> CompletableFuture<U> newIncompleteFuture() {
-        return call.request.mode == Request.Mode.TAKE ? new Pending<>(first) : new CompletableFuture<>();
+    /**
+     * Whether a thread that waits for the future may complete it itself, since all threads for callbacks may
+     * be busy. It may if it is one of them, or if that runs no callback and breaks no order.
+     */
+    private boolean mayHelp() {
+        boolean isFree = call.request.link.threads.given == null && first.getNumberOfDependents() == 0;
+        return (isFree || Threads.isInCallback()) && !isDone() && !first.isDone();
     }
+
+    /** Another future may end a later stage before the call has its outcome. */
+    private CompletableFuture<?> outcome() {
+        return this == first ? call.outcome : anyOf(call.outcome, this);
+    }
+
+    private void help() {
+        if (call.outcome.isDone() && mayHelp() && !isWithdrawn()) first.delivery().run();
+    }
+
+    @Override
+    public T get() throws InterruptedException, ExecutionException {
+        if (mayHelp()) outcome().get();
+        help();
+        return super.get();
+    }
+
+    @Override
+    public T get(long time, TimeUnit unit) throws InterruptedException, ExecutionException, TimeoutException {
+        long nanos = Math.max(0, unit.toNanos(time)), began = System.nanoTime();
+        if (mayHelp()) outcome().get(nanos, TimeUnit.NANOSECONDS);
+        help();
+        return super.get(nanos - (System.nanoTime() - began), TimeUnit.NANOSECONDS);
+    }
+
+    @Override
+    public T join() {
+        if (mayHelp()) outcome().exceptionally(error -> null).join();
+        help();
+        return super.join();
+    }
+
+    @Override
+    public <U> CompletableFuture<U> newIncompleteFuture() { return new Pending<>(first); }
 
     @Override
     public boolean cancel(boolean interrupts) { return end(() -> super.cancel(interrupts)); }

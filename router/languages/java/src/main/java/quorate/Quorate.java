@@ -6,6 +6,7 @@ import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 
 /**
@@ -92,7 +93,8 @@ public final class Quorate extends Primitives implements AutoCloseable {
 
     private Step<Results> transaction(List<Step<?>> steps, Option... options) {
         var all = new Request(target, TRANSACT, Request.Mode.TAKE, options);
-        for (var step : steps) {
+        for (int at = 0; at < steps.size(); at++) {
+            var step = steps.get(at);
             var one = step.request;
             if (one.link != link) throw QuorateException.invalid("a step belongs to another client");
             if (one.timeout != null) {
@@ -103,10 +105,14 @@ public final class Quorate extends Primitives implements AutoCloseable {
             }
             if (one.session != null && one.session.isOver) {
                 var error = new NotAppliedException("a step's grant is lost; none took effect", Retry.NEVER);
-                error.index = steps.indexOf(step);
+                error.index = at;
                 throw error;
             }
             if (one.session != null) all.session = one.session;
+            if (all.place == null) all.place = one.place;
+            for (var sought : one.comparisons) { // A listing may be long.
+                if (!sought.reader().lists()) all.comparisons.add(sought.inStep(at));
+            }
             all.ended.addAll(one.ended);
             all.limited.putAll(one.limited);
             all.fields.put(Wire.STEPS, Codec.FIELDS, Session.call(one.path, step.parts.get(0).bytes()));
@@ -123,6 +129,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
         String url, namespace, name, program, proxy, secret, token;
         Duration timeout = Duration.ofSeconds(10);
         Consumer<ObjectMapper> jackson = mapper -> {};
+        Executor executor;
 
         private Builder() {}
 
@@ -146,7 +153,7 @@ public final class Quorate extends Primitives implements AutoCloseable {
 
         /** For how long a silent program keeps its grants: 0.5 to 3600 seconds, by default 10. */
         public Builder sessionTimeout(Duration timeout) {
-            if (Link.micros(timeout) < 500_000 || timeout.compareTo(Duration.ofHours(1)) > 0) {
+            if (Clock.micros(timeout) < 500_000 || timeout.compareTo(Duration.ofHours(1)) > 0) {
                 throw QuorateException.invalid("a session's timeout is 0.5 to 3600 seconds, not " + timeout);
             }
             return with(() -> this.timeout = timeout);
@@ -169,6 +176,14 @@ public final class Quorate extends Primitives implements AutoCloseable {
 
         /** Adjusts how Jackson converts values, as by a module or a naming strategy. */
         public Builder jackson(Consumer<ObjectMapper> adjust) { return with(() -> jackson = adjust); }
+
+        /**
+         * Runs the callbacks: it completes futures, and calls the listeners of cursors. By default the client
+         * has up to 64 threads for them. With one thread, the futures of one thread's writes to one partition
+         * complete in order. If the executor refuses a callback, the client runs it; it must not drop any.
+         * Leases do not depend on it, and the client does not shut it down.
+         */
+        public Builder executor(Executor executor) { return with(() -> this.executor = executor); }
 
         /** Opens the session. Throws {@link UnavailableException} if no proxy or node answers. */
         public Quorate connect() { return new Quorate(new Link(this)); }

@@ -27,6 +27,8 @@ final class Request {
     /** The grants that the call ends, and those whose time it limits. */
     final List<Held> ended = new ArrayList<>();
     final Map<Held, Duration> limited = new HashMap<>();
+    /** The values that the call looks for. */
+    final List<Comparison> comparisons = new ArrayList<>();
     private final Target target;
     private final Options options;
     private final Map<String, Object> named = new HashMap<>();
@@ -36,6 +38,9 @@ final class Request {
     Session session;
     /** Whether the result is just false if that session is over. */
     boolean isFalseIfLost;
+    /** For {@link Order}: the primitive, and the key of those that lie with it. Null if there is none. */
+    String name, place;
+    Order.Turn turn = Order.Turn.ALONE;
 
     Request(Target target, String path, Mode mode, Option... options) {
         this.target = target;
@@ -44,6 +49,8 @@ final class Request {
         this.options = new Options(path, options);
         link = target.link;
         session = target.held == null ? null : target.held.session;
+        name = (String) target.named.get("name");
+        place = name == null ? null : (String) target.named.getOrDefault("together", name);
         if (mode == null) target.named.forEach(this.options.left::putIfAbsent);
         else timeout = this.options.take("timeout", Codec.SECONDS);
     }
@@ -80,6 +87,26 @@ final class Request {
 
     Request limits(Duration limit) {
         limited.put(target.held, limit);
+        return this;
+    }
+
+    Request turn(Order.Turn own) {
+        turn = own;
+        return this;
+    }
+
+    /** Call it last. The key and the value are fields of each member of the list, unless its number is 0. */
+    Request compares(Codec<?> codec, int list, int key, int value, Comparison.Reader reader) {
+        var messages = list == 0 ? List.of(fields) : fields.list(list, Codec.FIELDS);
+        for (int at = 0; at < messages.size(); at++) {
+            byte[] expected = messages.get(at).optional(value, Codec.BYTES);
+            if (expected == null) continue;
+            var field = new Comparison.Place(value, 0);
+            var path = list == 0 ? List.of(field) : List.of(new Comparison.Place(list, at), field);
+            byte[] of = messages.get(at).optional(key, Codec.BYTES);
+            comparisons.add(new Comparison(target, reader, of, codec, expected, path, list != 0));
+            turn = Order.Turn.ALONE;
+        }
         return this;
     }
 

@@ -2,16 +2,21 @@ package quorate;
 
 import io.grpc.CallOptions;
 import io.grpc.ClientCall;
+import io.grpc.Context;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
 import io.grpc.Status;
+import io.grpc.netty.shaded.io.netty.handler.codec.http2.Http2Exception;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
 import java.net.ConnectException;
+import java.net.UnknownHostException;
+import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.util.LinkedHashMap;
+import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
@@ -25,10 +30,16 @@ final class Session {
     static final int MESSAGE_BYTES = 2 << 20;
     private static final int UNDER_WAY_BYTES = 32 << 20, TAKING_BYTES = 20 << 20;
     private static final long OPENING_MICROS = 5_000_000;
+    /** A balancer that picks one of two nodes at random passes them once in 256 times. */
+    private static final int PROBES = 8;
+    private static final String BATCH = "/quorate.v1.SessionService/Batch";
     private static final Metadata.Key<byte[]> ERROR =
         Metadata.Key.of("quorate-error-bin", Metadata.BINARY_BYTE_MARSHALLER);
     private static final Metadata.Key<String> AUTHORIZATION =
         Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
+    /** It is the same in all calls of a session. */
+    private static final Metadata.Key<String> AFFINITY =
+        Metadata.Key.of("quorate-affinity", Metadata.ASCII_STRING_MARSHALLER);
     private static final MethodDescriptor.Marshaller<byte[]> BYTES = new MethodDescriptor.Marshaller<>() {
         @Override
         public InputStream stream(byte[] data) { return new ByteArrayInputStream(data); }
@@ -46,6 +57,7 @@ final class Session {
     final Link link;
     final Map<Long, Held> grants = new ConcurrentHashMap<>();
     final CompletableFuture<Void> disconnected = new CompletableFuture<>();
+    final Set<Feed> feeds = new LinkedHashSet<>();
     private final Endpoints.Connection connection;
     private final Map<Long, Call> sent = new LinkedHashMap<>();
     private final ClientCall<byte[], byte[]> pings;
@@ -53,8 +65,12 @@ final class Session {
     private ClientCall<byte[], byte[]> batch;
     private long until, lastId, weight, taking;
     volatile boolean isOver;
-    /** Null until the session is open. */
+    /** Null until the service has answered. */
     String id;
+    /** Whether it has become ready for calls. */
+    boolean isOpen;
+    private int probes;
+    private Quorate.State state;
 
     Session(Link link, Endpoints.Connection connection) {
         this.link = link;
@@ -65,8 +81,8 @@ final class Session {
         });
         disconnected.thenRun(connection.channel()::shutdownNow);
         pings.sendMessage(clock().addAll(link.greeting).bytes());
-        until = Link.now() + OPENING_MICROS;
-        long period = Math.min(1_000_000, Link.micros(link.timeout) / 10);
+        until = Clock.now() + OPENING_MICROS;
+        long period = Math.min(1_000_000, Clock.micros(link.timeout) / 10);
         ticker = link.loop.scheduleWithFixedDelay(this::ping, period, period, TimeUnit.MICROSECONDS);
     }
 
@@ -75,8 +91,16 @@ final class Session {
         Consumer<QuorateException> end) {
         var method = MethodDescriptor.newBuilder(BYTES, BYTES).setFullMethodName(path.substring(1))
             .setType(MethodDescriptor.MethodType.BIDI_STREAMING).build();
-        var call = connection.channel().newCall(method, CallOptions.DEFAULT.withExecutor(link.loop));
+        // A call takes its deadline from the thread's context, which tracing agents pass on to other threads.
+        var context = Context.ROOT.attach();
+        ClientCall<byte[], byte[]> call;
+        try {
+            call = connection.channel().newCall(method, CallOptions.DEFAULT);
+        } finally {
+            Context.ROOT.detach(context);
+        }
         var headers = new Metadata();
+        headers.put(AFFINITY, connection.affinity());
         if (connection.secret() != null) headers.put(AUTHORIZATION, "Bearer " + connection.secret());
         call.start(new ClientCall.Listener<>() {
             private int received;
@@ -104,18 +128,24 @@ final class Session {
     private String reason(Status status) {
         var cause = status.getCause();
         while (cause != null && cause.getCause() != null) cause = cause.getCause();
+        boolean isHangUp = cause == null || cause instanceof GeneralSecurityException
+            || cause instanceof Http2Exception
+            || cause instanceof IOException && !(cause instanceof ConnectException)
+                && !(cause instanceof UnknownHostException);
         return String.valueOf(status.getDescription()).split("\n", 2)[0] + (cause == null ? "" : ": " + cause)
-            + (id != null || cause instanceof ConnectException ? "" : connection.hint());
+            + (id == null && isHangUp ? connection.hint() : "");
     }
 
     private QuorateException unavailable(String why) {
         return new UnavailableException(connection.address() + ": " + why, Retry.SAFE);
     }
 
-    private static Fields clock() { return new Fields().put(Wire.OPEN_REQUEST_CLOCK, Codec.INT, Link.now()); }
+    private static Fields clock() {
+        return new Fields().put(Wire.OPEN_REQUEST_CLOCK, Codec.INT, Clock.now());
+    }
 
     void ping() {
-        if (Link.now() >= until) broke(unavailable("no answer in time"));
+        if (Clock.now() >= until) broke(unavailable("no answer in time"));
         if (isOver || !pings.isReady()) return;
         pings.sendMessage(clock().putAll(Wire.OPEN_REQUEST_HELD, Codec.INT, grants.keySet()).bytes());
     }
@@ -123,7 +153,7 @@ final class Session {
     private void promised(Fields in) {
         long time = in.one(Wire.OPEN_RESPONSE_UNTIL, Codec.INT);
         // Connecting may have used up most of the first promise.
-        if (isOver || id == null && time - Link.now() < Link.micros(link.timeout) / 2) return;
+        if (isOver || id == null && time - Clock.now() < Clock.micros(link.timeout) / 2) return;
         until = time;
         var times = in.list(Wire.OPEN_RESPONSE_HELD_UNTIL, Codec.INT).iterator();
         long pingedAt = in.one(Wire.OPEN_RESPONSE_CLOCK, Codec.INT);
@@ -132,22 +162,42 @@ final class Session {
             long heldUntil = times.next();
             if (held != null) held.promised(pingedAt, heldUntil);
         }
-        link.enter(switch (in.one(Wire.OPEN_RESPONSE_STATE, Codec.STR)) {
+        state = switch (in.one(Wire.OPEN_RESPONSE_STATE, Codec.STR)) {
             case "connected" -> Quorate.State.CONNECTED;
             case "lost" -> Quorate.State.LOST;
             default -> Quorate.State.SUSPENDED;
-        });
+        };
+        if (isOpen) link.enter(state);
         if (id != null) return;
         id = in.one(Wire.OPEN_RESPONSE_SESSION, Codec.STR);
-        batch = stream("/quorate.v1.SessionService/Batch", Integer.MAX_VALUE, this::answered, this::broke);
-        batch.sendMessage(new Fields().put(Wire.BATCH_REQUEST_SESSION, Codec.STR, id).bytes());
+        batch = openBatch(this::broke);
+        // Empty calls find a balancer that sends some of them to nodes without this session.
+        probes = link.endpoints.isDirect ? PROBES : 0;
+        for (int left = probes; left > 0; left--) openBatch(this::probed).halfClose();
+        if (probes == 0) becomeOpen();
+    }
+
+    private ClientCall<byte[], byte[]> openBatch(Consumer<QuorateException> end) {
+        var call = stream(BATCH, Integer.MAX_VALUE, this::answered, end);
+        call.sendMessage(new Fields().put(Wire.BATCH_REQUEST_SESSION, Codec.STR, id).bytes());
+        return call;
+    }
+
+    private void probed(QuorateException error) {
+        if (error != null) broke(error);
+        else if (--probes == 0 && !isOver) becomeOpen();
+    }
+
+    private void becomeOpen() {
+        isOpen = true;
+        link.enter(state);
         link.opened();
     }
 
     /** Sends one message with calls from the queue, if there is room. Returns whether it did. */
     boolean send(Set<Call> queue) {
-        if (Link.now() >= until) ping();
-        if (isOver || id == null) return false;
+        if (Clock.now() >= until) ping();
+        if (isOver || !isOpen) return false;
         var message = new Fields();
         int size = 0;
         for (var calls = queue.iterator(); calls.hasNext(); calls.remove()) {
@@ -195,6 +245,11 @@ final class Session {
     private void broke(QuorateException error) {
         if (isOver) return;
         var why = error == null ? unavailable("the session has ended") : error;
+        if (!isOpen && why instanceof SessionLostException && why.retry == Retry.SAFE) {
+            why = QuorateException.invalid("a balancer at " + connection.address() + " spreads the calls of "
+                + "a session over several nodes. Let it hash the header " + AFFINITY.name() + " or balance "
+                + "connections, or list the nodes in the URL");
+        }
         end(why);
         disconnected.complete(null);
         link.failed(why);
@@ -212,5 +267,8 @@ final class Session {
         grants.values().forEach(Held::isLost);
         sent.values().forEach(call -> call.cutOff(why));
         sent.clear();
+        // gRPC may withhold the end of such a call behind responses that can no longer be asked for.
+        Link.drain(feeds, feed -> feed.end(why instanceof ClientClosedException
+            ? why.copy() : unavailable("the session has ended")));
     }
 }

@@ -27,6 +27,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.regex.Pattern;
+import java.util.stream.Stream;
 import javax.net.ssl.CertPathTrustManagerParameters;
 import javax.net.ssl.TrustManagerFactory;
 
@@ -36,6 +37,9 @@ final class Tls extends PKIXCertPathChecker {
     private static final Pattern BYTE_ORDER_MARK = Pattern.compile("\\xef\\xbb\\xbf|\\xff\\xfe|\\xfe\\xff");
     private final CertificateFactory reader;
     private final List<X509CRL> lists = new ArrayList<>();
+    private final List<X509Certificate> cas = new ArrayList<>();
+    /** The certificate that was checked last. Java checks a chain from its CA down, with a copy of this. */
+    private X509Certificate above;
 
     private Tls() throws GeneralSecurityException { reader = CertificateFactory.getInstance("X.509"); }
 
@@ -79,7 +83,8 @@ final class Tls extends PKIXCertPathChecker {
 
     private TrustManagerFactory trust(byte[] ca) throws GeneralSecurityException {
         var anchors = new HashSet<TrustAnchor>();
-        for (var one : certificates(ca)) anchors.add(new TrustAnchor(one, null));
+        cas.addAll(certificates(ca));
+        for (var one : cas) anchors.add(new TrustAnchor(one, null));
         for (byte[] one : blocks(ca, "X509 CRL")) lists.add((X509CRL) reader.generateCRL(in(one)));
         var rules = new PKIXBuilderParameters(anchors, null);
         rules.setRevocationEnabled(false); // Java's own check wants a fresh list from every CA.
@@ -114,16 +119,35 @@ final class Tls extends PKIXCertPathChecker {
 
     @Override
     public void check(Certificate shown, Collection<String> extensions) throws CertPathValidatorException {
-        if (lists.stream().anyMatch(list -> list.isRevoked(shown))) {
-            throw new CertPathValidatorException("the node's certificate was revoked");
+        var certificate = (X509Certificate) shown;
+        for (var list : lists) {
+            if (!list.getIssuerX500Principal().equals(certificate.getIssuerX500Principal())) continue;
+            // A revoked certificate may be missing from a list that someone else has made.
+            if (Stream.concat(cas.stream(), Stream.ofNullable(above)).noneMatch(ca -> hasSigned(ca, list))) {
+                throw new CertPathValidatorException(
+                    "ca has a list of revoked certificates that its CA has not signed; copy it anew");
+            }
+            if (list.isRevoked(shown)) {
+                throw new CertPathValidatorException("the node's certificate was revoked");
+            }
+        }
+        above = certificate;
+    }
+
+    private static boolean hasSigned(X509Certificate ca, X509CRL list) {
+        try {
+            list.verify(ca.getPublicKey());
+            return ca.getSubjectX500Principal().equals(list.getIssuerX500Principal());
+        } catch (GeneralSecurityException otherKey) {
+            return false;
         }
     }
 
     @Override
-    public void init(boolean forward) {}
+    public void init(boolean forward) { above = null; }
 
     @Override
-    public boolean isForwardCheckingSupported() { return true; }
+    public boolean isForwardCheckingSupported() { return false; }
 
     @Override
     public Set<String> getSupportedExtensions() { return Set.of(); }

@@ -5,7 +5,7 @@ import java.util.function.Function;
 
 /**
  * The changes of a primitive, without a gap, from the moment at which it is returned. When its session is
- * lost it goes on in the next one, or fails if it has no position yet.
+ * lost it goes on in the next one, or fails if it is still listing.
  */
 public final class Watch<E> extends Cursor<E> {
     private final int told, asked;
@@ -21,7 +21,9 @@ public final class Watch<E> extends Cursor<E> {
         this.asked = asked;
         this.starts = starts;
         try {
-            for (long deadline = deadline(request.timeout); !hasBegun; ) receive(deadline);
+            for (long deadline = Clock.deadline(request.timeout); !hasBegun && !isClosed; ) {
+                if (!receive(deadline)) throw request.link.timedOut();
+            }
         } catch (QuorateException error) {
             close();
             throw error;

@@ -1,0 +1,101 @@
+package quorate
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+)
+
+// child is a proxy that the client has started. It ends when its input is closed, so also with the program.
+type child struct {
+	*exec.Cmd
+	input io.Closer
+	life  context.Context
+	said  []byte
+
+	isKilled bool
+}
+
+// Write passes on what the child logs, and keeps the end of it.
+func (c *child) Write(text []byte) (int, error) {
+	c.said = append(c.said[max(0, len(c.said)-2048):], text...)
+	_, _ = os.Stderr.Write(text) // The proxy must go on even if nobody reads this.
+	return len(text), nil
+}
+
+func (r *route) startChild(ctx context.Context) error {
+	program := cmp.Or(r.Program, os.Getenv("QUORATE_PROGRAM"), "quorate")
+	c := &child{Cmd: exec.Command(program, "proxy", "--child", "--listen", "127.0.0.1:0")}
+	c.Stderr, c.WaitDelay = c, time.Second
+	c.Env = append(os.Environ(), "QUORATE_URL="+r.url, "QUORATE_PROXY_SECRET="+r.bearer)
+	c.Env = slices.DeleteFunc(c.Env, func(it string) bool { return strings.HasPrefix(it, "QUORATE_PROXY_SECRET_") })
+	if query := maps.Clone(r.query); query.Has("token_file") { // The proxy takes it only as a variable.
+		query.Del("token_file")
+		base, _, _ := strings.Cut(r.url, "?")
+		rest := strings.TrimSuffix("?"+strings.ReplaceAll(query.Encode(), "+", "%20"), "?")
+		c.Env = append(c.Env, "QUORATE_URL="+base+rest, "QUORATE_TOKEN=",
+			"QUORATE_TOKEN_FILE="+r.query.Get("token_file"))
+	}
+	if r.Token != "" {
+		c.Env = append(c.Env, "QUORATE_TOKEN="+r.Token, "QUORATE_TOKEN_FILE=")
+	}
+	if r.PlaintextToken {
+		c.Env = append(c.Env, plaintextVariable+"=1")
+	}
+	output, err := c.StdoutPipe()
+	if err == nil {
+		c.input, err = c.StdinPipe()
+	}
+	if err == nil {
+		err = c.Start()
+	}
+	if err != nil {
+		return fmt.Errorf("cannot start `quorate proxy`: %w. Put the command of Quorate's Python package in "+
+			"PATH or QUORATE_PROGRAM, set QUORATE_PROXY, or use quorate+grpc://", err)
+	}
+	life, exited := context.WithCancelCause(context.Background())
+	c.life, r.child = life, c
+	go func() { exited(c.Wait()) }()
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { c.Process.Kill() })()
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		if address, ok := strings.CutPrefix(lines.Text(), "ready: "); ok {
+			r.address = address
+			return nil
+		}
+	}
+	if c.stop(); c.life.Err() == nil {
+		return errors.New("the proxy did not start, and does not end")
+	} else if c.ProcessState.ExitCode() == 2 {
+		return invalid("the proxy refuses its settings: %s", bytes.TrimSpace(c.said))
+	}
+	return fmt.Errorf("the proxy did not start (%v): %s", c.ProcessState, strings.TrimSpace(string(c.said)))
+}
+
+func (c *child) stop() {
+	if c != nil {
+		c.input.Close()
+		pause(c.life, closeTime)
+		c.kill()
+	}
+}
+
+func (c *child) kill() {
+	if c != nil && !c.isKilled {
+		c.isKilled = true
+		c.input.Close()  // For a proxy that a script has started, which outlasts that script.
+		c.Process.Kill() // It fails if the child has ended.
+		pause(c.life, closeTime)
+	}
+}

@@ -1,0 +1,105 @@
+package quorate
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/credentials"
+)
+
+func (r *route) readTLS() (credentials.TransportCredentials, error) {
+	if r.TLS != nil {
+		return credentials.NewTLS(r.TLS), nil
+	}
+	file := func(name string) string {
+		return cmp.Or(r.query.Get(name), os.Getenv("QUORATE_TLS_"+strings.ToUpper(name)))
+	}
+	config := new(tls.Config)
+	if file("ca") != "" {
+		if err := trust(config, file("ca")); err != nil {
+			return nil, err
+		}
+	}
+	if file("cert")+file("key") != "" {
+		cert, noCert := readFile(file("cert"))
+		key, noKey := readFile(cmp.Or(file("key"), file("cert")))
+		pair, err := tls.X509KeyPair(cert, key)
+		if err = cmp.Or(noCert, noKey, err); err != nil {
+			return nil, err
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return credentials.NewTLS(config), nil
+}
+
+// readFile reads a token, PEM or DER. Windows begins a text with a byte order mark, and may use UTF-16.
+func readFile(name string) ([]byte, error) {
+	data, err := os.ReadFile(name)
+	for _, mark := range []string{"\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"} {
+		if text, found := bytes.CutPrefix(data, []byte(mark)); found {
+			return bytes.ReplaceAll(text, []byte{0}, nil), err // What counts in the text is ASCII.
+		}
+	}
+	return data, err
+}
+
+// trust accepts what the CAs in a file have signed, unless a list in that file revokes it, however old.
+func trust(config *tls.Config, file string) error {
+	text, err := readFile(file)
+	config.RootCAs = x509.NewCertPool()
+	if ca, notDER := x509.ParseCertificate(text); notDER == nil {
+		config.RootCAs.AddCert(ca)
+	} else if !config.RootCAs.AppendCertsFromPEM(text) {
+		return cmp.Or(err, fmt.Errorf("%s has no certificate", file))
+	}
+	var cas []*x509.Certificate
+	var lists []*x509.RevocationList
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if list, err := x509.ParseRevocationList(block.Bytes); err == nil {
+			lists = append(lists, list)
+		} else if ca, err := x509.ParseCertificate(block.Bytes); err == nil {
+			cas = append(cas, ca)
+		}
+	}
+	if len(lists) < bytes.Count(text, []byte("-----BEGIN X509 CRL")) {
+		return fmt.Errorf("%s has a list of revoked certificates that cannot be read", file)
+	}
+	config.VerifyConnection = func(state tls.ConnectionState) error {
+		shown := slices.Concat(state.VerifiedChains...)
+		for _, list := range lists {
+			if err := checkList(list, shown, slices.Concat(cas, shown), file); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return nil
+}
+
+// checkList refuses a list that its CA has not signed, since a revoked certificate may be missing from it.
+func checkList(list *x509.RevocationList, shown, cas []*x509.Certificate, file string) error {
+	isSigned := slices.ContainsFunc(cas, func(ca *x509.Certificate) bool {
+		return bytes.Equal(ca.RawSubject, list.RawIssuer) &&
+			ca.CheckSignature(list.SignatureAlgorithm, list.RawTBSRevocationList, list.Signature) == nil
+	})
+	for _, one := range shown {
+		isOne := func(it x509.RevocationListEntry) bool { return it.SerialNumber.Cmp(one.SerialNumber) == 0 }
+		if !bytes.Equal(one.RawIssuer, list.RawIssuer) {
+			continue
+		} else if !isSigned {
+			return fmt.Errorf("%s has a list of revoked certificates that its CA has not signed; copy it anew",
+				file)
+		} else if slices.ContainsFunc(list.RevokedCertificateEntries, isOne) {
+			return errors.New("the node's certificate was revoked")
+		}
+	}
+	return nil
+}

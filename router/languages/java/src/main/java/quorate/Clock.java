@@ -1,0 +1,56 @@
+package quorate;
+
+import static java.nio.charset.StandardCharsets.US_ASCII;
+
+import java.io.FileInputStream;
+import java.io.IOException;
+import java.time.Duration;
+import java.util.concurrent.TimeUnit;
+
+/**
+ * The clock of leases, in microseconds. It must go on while the computer is suspended, and nanoTime does not.
+ *
+ * <p>After a suspend the wall clock is ahead of nanoTime, but so it is after someone has set it. On Linux the
+ * uptime tells these apart: it counts only the suspend. Elsewhere each leap forward counts as one.
+ */
+final class Clock {
+    /** The resolution of the uptime. */
+    private static final long TICK = 10_000;
+    private static final long START_NANOS = System.nanoTime(), START_MILLIS = System.currentTimeMillis();
+    private static final long START_UPTIME = uptime();
+    /** By how much the wall clock was ahead at the last look, and for how long the computer has slept. */
+    private static volatile long lead, slept;
+
+    private Clock() {}
+
+    static long now() {
+        if (Math.abs(wall() - awake() - lead) > TICK) explainLeap();
+        return awake() + slept;
+    }
+
+    /** Small enough to be added to the clock. */
+    static long micros(Duration time) { return Math.min(TimeUnit.MICROSECONDS.convert(time), 1L << 52); }
+
+    /** The end of a time limit; null is none. */
+    static long deadline(Duration time) { return now() + micros(time == null ? Quorate.FOREVER : time); }
+
+    private static long awake() { return (System.nanoTime() - START_NANOS) / 1000; }
+
+    private static long wall() { return (System.currentTimeMillis() - START_MILLIS) * 1000; }
+
+    private static synchronized void explainLeap() {
+        long ahead = wall() - awake(), uptime = START_UPTIME < 0 ? -1 : uptime();
+        slept = Math.max(slept, uptime < 0 ? ahead : uptime - START_UPTIME - awake() + TICK);
+        lead = ahead; // Last, so that no thread skips this method and reads the old value of slept.
+    }
+
+    /** Negative if it cannot be read. Unlike a channel, this stream also serves an interrupted thread. */
+    private static long uptime() {
+        try (var file = new FileInputStream("/proc/uptime")) {
+            String seconds = new String(file.readNBytes(64), US_ASCII).split(" ")[0];
+            return Math.round(Double.parseDouble(seconds) * 1e6);
+        } catch (IOException | NumberFormatException | SecurityException unknown) {
+            return -1;
+        }
+    }
+}

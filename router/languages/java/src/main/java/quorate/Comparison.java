@@ -1,0 +1,85 @@
+package quorate;
+
+import java.nio.ByteBuffer;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
+
+/**
+ * A value that a request looks for.
+ *
+ * <p>The service compares values by their bytes. But one value of a Java type may be stored in many forms:
+ * another program may have left out a field, added one, or written a set in another order. So a call that
+ * misses its value reads the candidates, and tries again with the bytes of one that decodes to the same
+ * value. A transaction cannot be tried twice, so it reads them first.
+ *
+ * @param path leads to the value's field in the request
+ * @param key that of the candidates; null if the primitive has none
+ * @param isFirst whether the candidates are read before the request is sent
+ */
+record Comparison(
+    Request.Target target, Reader reader, byte[] key, Codec<?> codec, byte[] expected, List<Place> path,
+    boolean isFirst
+) {
+    /** The method that returns the candidates, and the field of its read level. */
+    record Reader(String path, int level, boolean lists) {}
+
+    /** One of the fields with that number. */
+    record Place(int number, int index) {}
+
+    private static final int READER_KEY = 2;
+
+    /** The same in a step of a transaction. */
+    Comparison inStep(int index) {
+        var outer = Stream.of(new Place(Wire.STEPS, index), new Place(Wire.CALL_REQUEST, 0));
+        var whole = Stream.concat(outer, path.stream()).toList();
+        return new Comparison(target, reader, key, codec, expected, whole, true);
+    }
+
+    /** Returns the request with this form of the value. */
+    byte[] replace(byte[] request, byte[] form) { return replace(request, path, form); }
+
+    private static byte[] replace(byte[] message, List<Place> path, byte[] form) {
+        if (path.isEmpty()) return form;
+        var fields = Fields.parse(message, null);
+        var rest = path.subList(1, path.size());
+        fields.change(path.get(0).number, path.get(0).index, inner -> replace(inner, rest, form));
+        return fields.bytes();
+    }
+
+    /** Ends with a stored form that was not tried yet, or with null. Cancelling it ends the search. */
+    CompletableFuture<byte[]> find(Set<ByteBuffer> tried) {
+        var chores = target.link().threads.chores;
+        var found = new CompletableFuture<byte[]>();
+        CompletableFuture.supplyAsync(() -> normal(codec, expected), chores).thenCompose(wanted -> {
+            if (wanted == null) return CompletableFuture.completedFuture(null);
+            var request = new Request(target, reader.path, Request.Mode.READ);
+            request.fields.putPresent(READER_KEY, Codec.BYTES, key)
+                .put(reader.level, Wire.ofReadLevel(), ReadLevel.LINEARIZABLE);
+            var candidates = new Cursor<>(request, in -> in.one(Wire.RESULT, Codec.BYTES));
+            found.whenComplete((form, error) -> candidates.close());
+            return new Listening<>(candidates, chores, stored -> {
+                boolean isNew = !Arrays.equals(stored, expected) && !tried.contains(ByteBuffer.wrap(stored));
+                if (isNew && Arrays.equals(normal(codec, stored), wanted)) found.complete(stored);
+            }).start();
+        }).whenComplete((none, error) -> {
+            if (error == null) found.complete(null);
+            else found.completeExceptionally(error.getCause());
+        });
+        return found;
+    }
+
+    /** The same bytes for all forms of a value. Null if it has only one, or does not fit the type. */
+    private static <T> byte[] normal(Codec<T> codec, byte[] data) {
+        try {
+            T value = new Fields().decode(in -> codec.read().apply(data, in));
+            boolean isPlain = value == null || value instanceof String || value instanceof Long
+                || value instanceof Integer || value instanceof Boolean || value instanceof byte[];
+            return isPlain ? null : (byte[]) codec.write().apply(value);
+        } catch (UnreadableException | InvalidArgumentException other) {
+            return null;
+        }
+    }
+}

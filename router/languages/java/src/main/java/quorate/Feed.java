@@ -1,0 +1,71 @@
+package quorate;
+
+import io.grpc.ClientCall;
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+
+/**
+ * One gRPC call of a cursor. The loop fills its queue. It must not refer to the cursor, or a forgotten one
+ * would never be cleaned.
+ */
+final class Feed {
+    /** A response, or else the call's end with its error, if any. */
+    record Arrival(Fields response, QuorateException error) {}
+
+    private static final int WINDOW = 32;
+    final BlockingQueue<Arrival> arrivals = new LinkedBlockingQueue<>();
+    /** Runs on the loop after each arrival. */
+    volatile Runnable wake;
+    private final Request request;
+    private final Link link;
+    private Session session;
+    private ClientCall<byte[], byte[]> call;
+    boolean isOver;
+
+    Feed(Request request, Runnable wake) {
+        this.request = request;
+        this.wake = wake;
+        link = request.link;
+    }
+
+    void begin(Session in) {
+        session = in;
+        in.feeds.add(this);
+        call = in.stream(request.path, WINDOW, response -> arrive(new Arrival(response, null)), this::end);
+        call.sendMessage(request.bytes(in));
+        if (request.mode != Request.Mode.PULL) call.halfClose();
+    }
+
+    void end(QuorateException error) {
+        (session == null ? link.unbegun : session.feeds).remove(this);
+        arrive(new Arrival(null, error));
+        isOver = true;
+    }
+
+    private void arrive(Arrival arrival) {
+        if (isOver) return;
+        arrivals.add(arrival);
+        wake.run();
+    }
+
+    // Any thread may call the rest.
+
+    /** The reader has taken a response from the queue. */
+    void makeRoom() { act(() -> call.request(1)); }
+
+    /** Asks a pulling method for its next item. */
+    void ask() { act(() -> call.sendMessage(new byte[0])); }
+
+    void cancel() {
+        act(() -> {
+            end(null);
+            if (call != null) call.cancel("closed", null);
+        });
+    }
+
+    private void act(Runnable action) {
+        link.loop.execute(() -> {
+            if (!isOver) action.run();
+        });
+    }
+}

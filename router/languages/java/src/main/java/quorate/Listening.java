@@ -1,0 +1,69 @@
+package quorate;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
+
+/** Passes the items of a cursor to a listener, one at a time. It has a thread only while there are some. */
+final class Listening<T> {
+    /** After so many, other callbacks get their turn. */
+    private static final int ITEMS_MAX = 32;
+    private final CompletableFuture<Void> future = new CompletableFuture<>();
+    /** Those that no run has seen yet. While there are any, a run is under way. */
+    private final AtomicInteger wakes = new AtomicInteger();
+    private final Cursor<T> cursor;
+    private final Executor executor;
+    private final Consumer<? super T> listener;
+    private long deadline;
+    private volatile Future<?> timer;
+
+    Listening(Cursor<T> cursor, Executor executor, Consumer<? super T> listener) {
+        this.cursor = cursor;
+        this.executor = executor;
+        this.listener = listener;
+    }
+
+    CompletableFuture<Void> start() {
+        deadline = Clock.deadline(cursor.request.timeout);
+        future.whenComplete((none, error) -> cursor.close());
+        cursor.onArrival(this::wake);
+        wake();
+        return future;
+    }
+
+    private void wake() {
+        if (wakes.getAndIncrement() == 0) executor.execute(this::run);
+    }
+
+    private void run() {
+        int seen = wakes.get();
+        if (timer != null) timer.cancel(false);
+        try {
+            for (int items = 0; cursor.fetch(Long.MIN_VALUE); items++) {
+                if (items == ITEMS_MAX) {
+                    executor.execute(this::run);
+                    return;
+                }
+                listener.accept(cursor.next());
+                deadline = Clock.deadline(cursor.request.timeout);
+            }
+            if (cursor.isClosed) future.complete(null);
+            else if (Clock.now() >= deadline) throw cursor.request.link.timedOut();
+            else pause(seen);
+        } catch (Throwable error) { // Other languages of the JVM throw checked exceptions from a listener.
+            future.completeExceptionally(new CompletionException(error));
+        }
+    }
+
+    private void pause(int seen) {
+        if (cursor.request.timeout != null) {
+            long left = deadline - Clock.now();
+            timer = cursor.request.link.loop.schedule(this::wake, left, TimeUnit.MICROSECONDS);
+        }
+        if (wakes.addAndGet(-seen) > 0) executor.execute(this::run);
+    }
+}
