@@ -41,16 +41,16 @@ def _compiled(sources, path):
     return f"{folder}{os.pathsep}{path}"
 
 
-def class_path(*sources):
+def class_path(*sources, project=PROJECT):
     """Has the client, its dependencies, and the classes of these files."""
     listed = _once(
-        [PROJECT / "pom.xml"], "",
-        lambda out: maven("dependency:build-classpath", f"-Dmdep.outputFile={out / 'jars'}"),
+        [project / "pom.xml"], "",
+        lambda out: maven("dependency:build-classpath", f"-Dmdep.outputFile={out / 'jars'}", project=project),
     )
-    client = _compiled(sorted((PROJECT / "src").rglob("*.java")), (listed / "jars").read_text())
+    client = _compiled(sorted((project / "src").rglob("*.java")), (listed / "jars").read_text())
     return _compiled(sources, client) if sources else client
 
 
-def java(main, *sources):
+def java(main, *sources, project=PROJECT):
     """The command that runs the class in the file ``main``, with assertions."""
-    return ["java", *FLAGS, "-ea", "-cp", class_path(main, *sources), main.stem]
+    return ["java", *FLAGS, "-ea", "-cp", class_path(main, *sources, project=project), main.stem]
