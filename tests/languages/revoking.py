@@ -5,17 +5,21 @@ from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import parse_qsl
 
+from cryptography import x509
 from cryptography.hazmat.primitives import serialization as form
 
 from quorate.ops.nodes.issuing import create_client, revoke
 from quorate.ops.nodes.new_tokens import new_token
 from tests.helpers.devprocess import Dev, free_port
 
+REASONS = ("the node's certificate was revoked", "that its CA has not signed")
+"""Why clients refuse the second and third URL."""
+
 
 @contextmanager
 def revoking(folder):
-    """Yields two URLs with a key of SEC 1, and files as Windows saves them. The first revokes a stranger, the
-    second also the node."""
+    """Yields three URLs with a key of SEC 1, and files as Windows saves them. The first revokes a stranger,
+    the second also the node. The third is the first with a wrong signature under its list."""
     port = free_port(1)
     with Dev("--tls", "--grpc", str(port), groups=1) as dev:
         files = dict(parse_qsl(dev.wait_for(r"ready: .*\?(\S+)")[1]))
@@ -28,8 +32,12 @@ def revoking(folder):
         create_client(folder, "stranger", 1)
         revoke(folder, "stranger")
         (folder / "earlier").write_text((folder / "ca.crt").read_text(), "utf-16")
+        ca, begin, rest = (folder / "ca.crt").read_text().partition("-----BEGIN X509 CRL")
+        listed = x509.load_pem_x509_crl((begin + rest).encode()).public_bytes(form.Encoding.DER)
+        forged = x509.load_der_x509_crl(listed[:-1] + bytes([listed[-1] ^ 1]))
+        (folder / "forged").write_bytes(ca.encode() + forged.public_bytes(form.Encoding.PEM))
         for name in issued:
             revoke(folder, name)
         options = f"cert={files['cert']}&key={folder}/sec1&token_file={folder}/token&ca={folder}"
         url = f"quorates+grpc://127.0.0.1:{port}?{options}"
-        yield f"{url}/earlier", f"{url}/ca.crt"
+        yield f"{url}/earlier", f"{url}/ca.crt", f"{url}/forged"

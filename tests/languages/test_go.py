@@ -11,7 +11,7 @@ import pytest
 import quorate.testing
 from tests.helpers.devprocess import environment
 from tests.languages.api import SECRET, proxy
-from tests.languages.revoking import revoking
+from tests.languages.revoking import REASONS, revoking
 
 ROOT = Path(__file__).resolve().parents[2]
 CLIENT = ROOT / "router" / "languages" / "go"
@@ -53,9 +53,10 @@ def test_gofmt_and_vet_find_nothing(module):
 
 
 @pytest.mark.long("languages")
-def test_only_a_revoked_node_is_refused(tmp_path, capfd):
-    with revoking(tmp_path / "tls") as (good, revoked):
+def test_only_a_revoked_node_and_a_forged_list_are_refused(tmp_path, capfd):
+    with revoking(tmp_path / "tls") as (good, *refused):
         go_test(good, "-vet=off", "-run=WaitingTakes")
-        with pytest.raises(subprocess.CalledProcessError):
-            go_test(revoked, "-vet=off", "-run=WaitingTakes")
-    assert "the node's certificate was revoked" in capfd.readouterr().out
+        for url, reason in zip(refused, REASONS, strict=True):
+            with pytest.raises(subprocess.CalledProcessError):
+                go_test(url, "-vet=off", "-run=WaitingTakes")
+            assert reason in capfd.readouterr().out

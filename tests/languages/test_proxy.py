@@ -63,6 +63,9 @@ def test_a_child_starts_without_a_cluster_refuses_strangers_and_outlives_its_ses
             with pytest.raises(Failed, match="secret"):
                 next(silent[-1])
             api.open()
+            for number in (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGRTMIN + 3) * 2:
+                child.send_signal(number)
+                api.ping()
             child.stdin.close()
             assert all(api.ping().session for _ in range(20))
             api.pings.send(close=True)

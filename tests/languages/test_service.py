@@ -120,7 +120,7 @@ def test_writes_of_a_batch_keep_their_order_and_a_bad_or_waiting_call_disturbs_n
     batch = Stream(api, "Session.Batch").send(session=api.session, calls=[waiting, *bad, *calls])
     found = results(batch, 2503)
     assert {id for id, one in found.items() if one.error.kind} == {-1, -2, -3}
-    assert list(python.list("l")) == list(range(1500))
+    assert list(python.list("l")) == [id for id in found if 0 <= id < 1500] == list(range(1500))
 
 
 def test_a_transaction_takes_effect_as_a_whole_with_its_grants(api, python):
@@ -228,6 +228,31 @@ def test_a_new_watch_repeats_no_write_that_its_session_has_completed(quorate_url
             api.call("Map.Increment", "m", key=key)
             assert next(events(watch)).result.value == cbor(2)
         api.close()
+
+
+@pytest.mark.parametrize(("service", "fields"), [
+    ("Map", {}), ("Map", {"initial": True}), ("Kv", {}), ("Etcd", {}),
+])
+def test_a_watch_of_a_missing_name_can_continue_before_its_creation(api, python, service, fields):
+    begun = next(one for one in api.begin(f"{service}.Watch", "new", **fields) if one.position)
+    waiting = api.begin(f"{service}.Watch", "new", position=begun.position)
+    next(waiting)
+    for key in "abc":
+        getattr(python, service.lower())("new").put(key, "")
+    for watch in (waiting, api.begin(f"{service}.Watch", "new", position=begun.position)):
+        assert sorted(one.result.key[-1:] for one in islice(events(watch), 3)) == [b"a", b"b", b"c"]
+
+
+def test_streams_beyond_the_limit_are_refused_until_one_ends(node):
+    planted = "import quorate.shards.api.service as it; it.STREAMS_MAX = 2"
+    with proxy(node.url, planted) as process, Api(process.address) as api:
+        take, watch = api.open().begin("Queue.Take", "limit"), api.begin("Map.Watch", "limited")
+        next(watch)
+        with pytest.raises(Failed, match="Overloaded"):
+            next(api.begin("Map.Keys", "limited"))
+        with pytest.raises(Failed, match="Cancelled"):
+            next(take.send())
+        assert not list(api.begin("Map.Keys", "limited"))
 
 
 def test_the_end_of_an_initial_listing_comes_with_a_position(api, python):

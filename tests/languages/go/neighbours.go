@@ -1,0 +1,65 @@
+// Runs the scenario that its argument names, as java/Neighbours.java does. See test_neighbours.py.
+package main
+
+import (
+	"context"
+	"os"
+	"slices"
+
+	"quorate"
+)
+
+type User struct {
+	Name string `json:"name"`
+	Age  int    `json:"age"`
+}
+
+func must[T any](it T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return it
+}
+
+func holds(facts ...bool) {
+	if slices.Contains(facts, false) {
+		panic(slices.Index(facts, false))
+	}
+}
+
+func main() {
+	ctx := context.Background()
+	client := must(quorate.Config{Namespace: os.Args[1]}.Connect(ctx, ""))
+	defer client.Close()
+	map[string]func(context.Context, *quorate.Client){"works": works, "forms": forms}[os.Args[1]](ctx, client)
+}
+
+func works(ctx context.Context, client *quorate.Client) {
+	defer must(client.Lock("lock").Acquire(ctx)).Release()
+	value := quorate.ValueOf[User](client, "value")
+	for age := range 6 {
+		events := value.Watch(ctx)
+		must(value.Set(ctx, User{Age: age, Name: string(make([]byte, 500_000))}))
+		for event, err := range events {
+			holds(must(event, err).Value.Age == age)
+			break
+		}
+	}
+}
+
+func forms(ctx context.Context, client *quorate.Client) {
+	ann, bob := User{Name: "ann"}, User{Name: "bob"}
+	users := quorate.MapOf[string, User](client, "map", quorate.WithPinned())
+	value := quorate.ValueOf[User](client, "value")
+	list, kv := quorate.ListOf[User](client, "list"), quorate.KVOf[string, User](client, "kv")
+	index, _, err := list.Index(ctx, ann, quorate.WithStart(1))
+	checks := []quorate.Check[string, User]{{Key: "a", Value: &ann}, {Key: "b", Value: &ann}}
+	holds(
+		!must(users.CompareAndSet(ctx, "a", bob, bob)), !must(users.CompareAndSet(ctx, "none", ann, bob)),
+		must(users.CompareAndSet(ctx, "a", ann, bob)), must(users.Remove(ctx, "b", quorate.WithValue(ann))),
+		!must(users.Remove(ctx, "c", quorate.WithValue(ann), quorate.WithRevision(1))),
+		client.Transact(ctx, users.Step().Put("d", bob), users.Step().CompareAndSet("c", ann, bob)) == nil,
+		must(value.CompareAndSet(ctx, ann, bob)), must(index, err) == 2, must(list.Remove(ctx, ann)),
+		must(kv.Transact(ctx, checks, nil, nil)).Succeeded,
+	)
+}
