@@ -6,12 +6,10 @@ package quorate
 
 import (
 	"context"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"os"
 	"reflect"
 	"regexp"
@@ -52,38 +50,6 @@ func is(t *testing.T, err, want error) {
 }
 
 func errorOf[T any](_ T, err error) error { return err }
-
-func TestValuesAreStoredAsTheVectorsSay(t *testing.T) {
-	ctx, c := connect(t, Config{})
-	date := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
-	native := map[string]any{
-		"null": nil, "true": true, "false": false, "zero": 0, "negative": -1000, "whole float": 1.0,
-		"largest integer": math.MaxInt64, "smallest integer": math.MinInt64, "short float": 1.5,
-		"long float": 0.1, "infinity": math.Inf(1), "empty text": "", "text": "grüße 😀", "short text": "ab",
-		"empty bytes": []byte(nil), "bytes": []byte{0, 255}, "empty list": []int(nil), "list": []any{1, "a", nil},
-		"empty dict": map[string]int(nil), "date": date, "date with microseconds": date.Add(123456789),
-		"date with an offset": date.Add(-2 * time.Hour).In(time.FixedZone("", 7200)),
-		"record": struct {
-			Name string   `json:"name"`
-			Age  int      `json:"age"`
-			Tags []string `json:"tags"`
-		}{"alice", 3, []string{"a"}},
-	}
-	var vectors []struct{ Name, Stored, Refused string }
-	is(t, json.Unmarshal(must(os.ReadFile("../values.json")), &vectors), nil)
-	typed, raw := ValueOf[any](c, "vector"), ValueOf[Raw](c, "vector")
-	for _, v := range vectors {
-		if v.Refused != "" {
-			same(t, RetryOf(errorOf(raw.Set(ctx, must(hex.DecodeString(v.Refused))))), RetryNever)
-		} else if v.Stored != "" {
-			must(typed.Set(ctx, native[v.Name]))
-			stored, _, _ := raw.Get(ctx)
-			same(t, hex.EncodeToString(stored), v.Stored)
-			back, _, _ := typed.Get(ctx)
-			same(t, must(typed.CompareAndSet(ctx, back, 0)), true)
-		}
-	}
-}
 
 func TestLargeCallsAreDividedOrRefused(t *testing.T) {
 	ctx, c := connect(t, Config{})

@@ -1,0 +1,140 @@
+package quorate
+
+// Says whether a value has contents, and whether it has come back.
+
+import (
+	"math"
+	"math/big"
+	"reflect"
+	"time"
+)
+
+func isIgnored(of reflect.Type, at int) bool {
+	f := of.Field(at)
+	return tagOf(f) == "-" || isBookkeeping(of, f)
+}
+
+// isBlank reports whether a value has no more contents than the zero value.
+func isBlank(v reflect.Value) bool {
+	switch v.Kind() {
+	case reflect.Slice, reflect.Map:
+		return v.Len() == 0
+	case reflect.Struct:
+		for at := range v.NumField() {
+			if !isIgnored(v.Type(), at) && !isBlank(v.Field(at)) {
+				return false
+			}
+		}
+		return true
+	}
+	return v.IsZero()
+}
+
+// alike is like reflect.DeepEqual. But it takes nil for empty, skips bookkeeping and fields tagged "-",
+// compares times to the microsecond, and lets a type's method Equal accept a value with other fields.
+func alike(a, b reflect.Value) bool { return new(comparison).alike(a, b) }
+
+type comparison struct {
+	seen map[[2]reflect.Value]bool // Pointers and maps under way, since a value may contain itself.
+}
+
+func (c *comparison) alike(a, b reflect.Value) bool {
+	switch {
+	case !a.IsValid() || !b.IsValid():
+		return a.IsValid() == b.IsValid()
+	case a.Type() != b.Type(): // Inside an any, JSON turns integers into floats.
+		x, y := numberIn(a), numberIn(b)
+		return x != nil && y != nil && x.Cmp(y) == 0
+	case a.Kind() == reflect.Struct && a.CanConvert(timeType):
+		cut := func(v reflect.Value) time.Time {
+			return v.Convert(timeType).Interface().(time.Time).Truncate(time.Microsecond)
+		}
+		return cut(a).Equal(cut(b))
+	}
+	a, b = addressable(a), addressable(b)
+	return c.byKind(a, b) || equalByMethod(a, b)
+}
+
+func numberIn(v reflect.Value) *big.Float {
+	switch {
+	case v.CanInt():
+		return new(big.Float).SetInt64(v.Int())
+	case v.CanUint():
+		return new(big.Float).SetUint64(v.Uint())
+	case v.CanFloat() && !math.IsNaN(v.Float()):
+		return big.NewFloat(v.Float())
+	}
+	return nil
+}
+
+func (c *comparison) byKind(a, b reflect.Value) bool {
+	if kind := a.Kind(); kind == reflect.Pointer || kind == reflect.Map {
+		if a.UnsafePointer() == b.UnsafePointer() {
+			return true
+		}
+		pair := [2]reflect.Value{reflect.ValueOf(a.Interface()), reflect.ValueOf(b.Interface())}
+		if result, ok := c.seen[pair]; ok {
+			return result
+		} else if c.seen == nil {
+			c.seen = map[[2]reflect.Value]bool{}
+		}
+		c.seen[pair] = true
+		c.seen[pair] = c.byParts(a, b)
+		return c.seen[pair]
+	}
+	return c.byParts(a, b)
+}
+
+func (c *comparison) byParts(a, b reflect.Value) bool {
+	switch a.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return c.alike(a.Elem(), b.Elem())
+	case reflect.Struct:
+		for at := range a.NumField() {
+			if !isIgnored(a.Type(), at) && !c.alike(fieldAt(a, at), fieldAt(b, at)) {
+				return false
+			}
+		}
+		return true
+	case reflect.Slice, reflect.Array:
+		for at := range min(a.Len(), b.Len()) {
+			if !c.alike(a.Index(at), b.Index(at)) {
+				return false
+			}
+		}
+		return a.Len() == b.Len()
+	case reflect.Map:
+		for key, elem := range a.Seq2() {
+			if !c.alike(elem, b.MapIndex(key)) {
+				return false
+			}
+		}
+		return a.Len() == b.Len()
+	case reflect.Func:
+		return a.UnsafePointer() == b.UnsafePointer()
+	case reflect.Float32, reflect.Float64:
+		return a.Float() == b.Float() || math.IsNaN(a.Float()) && math.IsNaN(b.Float())
+	}
+	return a.Equal(b)
+}
+
+func equalByMethod(a, b reflect.Value) (equal bool) {
+	switch x := a.Addr().Interface().(type) {
+	case *big.Rat:
+		return x.Cmp(b.Addr().Interface().(*big.Rat)) == 0
+	case *big.Float:
+		return x.Cmp(b.Addr().Interface().(*big.Float)) == 0
+	}
+	method := a.Addr().MethodByName("Equal")
+	if !method.IsValid() {
+		return false
+	}
+	for _, other := range []reflect.Value{b, b.Addr()} {
+		t := method.Type()
+		if t.NumIn() == 1 && t.In(0) == other.Type() && t.NumOut() == 1 && t.Out(0).Kind() == reflect.Bool {
+			call := func() error { equal = method.Call([]reflect.Value{other})[0].Bool(); return nil }
+			return guarded(call) == nil && equal
+		}
+	}
+	return false
+}

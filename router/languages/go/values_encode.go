@@ -1,0 +1,338 @@
+package quorate
+
+// Encodes values by their kinds. values_marshalers.go has the types with methods of their own.
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// encodeStepsMax ends a cycle. It counts pointers too, and is far beyond the depth that the service takes.
+const encodeStepsMax = 200
+
+var (
+	errUnexported = errors.New("the field is unexported, and would be lost: export it, " +
+		"tag it `json:\"-\"`, or give its struct a marshaler and an unmarshaler")
+	errSameName = errors.New("another field has the same name, so this one would be lost: rename it by a tag")
+	errSameKey  = errors.New("two keys would be stored as the same: remove one, or use another type of key")
+	errCycle    = errors.New("the value contains itself or is far too deep: tag the field that leads back " +
+		"`json:\"-\"`")
+)
+
+type encodeState struct {
+	earlier bool // See marshal.
+	steps   int
+}
+
+func (e encodeState) dynamic(out []byte, v reflect.Value) ([]byte, error) {
+	if !v.IsValid() {
+		return append(out, cborNull), nil
+	}
+	return e.value(out, v, shapeOf(v.Type()))
+}
+
+func (e encodeState) value(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+	if e.steps++; e.steps > encodeStepsMax {
+		return nil, errCycle
+	}
+	if s.reads&viaCBOR != 0 {
+		e.earlier = true // UnmarshalCBOR gets the bytes as they are, and knows only those forms.
+	}
+	if s.writes == 0 {
+		return e.byKind(out, v, s)
+	}
+	item, err := e.byMarshaler(addressable(v), s)
+	return append(out, item...), err
+}
+
+func (e encodeState) byKind(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+	switch v.Kind() {
+	case reflect.Bool:
+		if v.Bool() {
+			return append(out, cborTrue), nil
+		}
+		return append(out, cborFalse), nil
+	case reflect.Int, reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
+		if s.typ == durationType && !e.earlier {
+			return appendText(out, formatDuration(time.Duration(v.Int())))
+		}
+		return appendInteger(out, v.Int()), nil
+	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
+		if v.Uint() > math.MaxInt64 {
+			return nil, fmt.Errorf("%d does not fit int64: store it as a string or a big.Int", v.Uint())
+		}
+		return appendHead(out, cborUint, v.Uint()), nil
+	case reflect.Float32, reflect.Float64:
+		return appendFloat(out, v.Float()), nil
+	case reflect.String:
+		return appendText(out, v.String())
+	case reflect.Pointer:
+		return e.pointer(out, v, s)
+	case reflect.Interface:
+		if !v.IsNil() && s.typ.NumMethod() > 0 && !e.earlier {
+			return nil, fmt.Errorf("a reader cannot know which type to make for the interface %v: "+
+				"use a concrete type or any, or a string for an error", s.typ)
+		}
+		return e.dynamic(out, v.Elem())
+	case reflect.Slice, reflect.Array:
+		return e.list(out, v, s)
+	case reflect.Map:
+		if s.isSet && !(e.earlier && e.hasTextKeys(v, s)) {
+			return e.set(out, v, s)
+		}
+		return e.dict(out, v, s)
+	case reflect.Struct:
+		switch s.typ {
+		case timeType:
+			moment, _ := reflect.TypeAssert[time.Time](v)
+			return appendDate(out, moment)
+		case cborTagType:
+			item, err := encoder.Marshal(v.Interface())
+			return append(out, item...), err
+		}
+		return e.record(out, v, s)
+	}
+	return nil, fmt.Errorf("%v has no stored form: convert it, or tag its field `json:\"-\"`", s.typ)
+}
+
+// appendDate writes what the service would make of the time.
+func appendDate(out []byte, t time.Time) ([]byte, error) {
+	layout := time.RFC3339
+	if t = t.Truncate(time.Microsecond); t.IsZero() {
+		return append(out, cborNull), nil
+	} else if _, offset := t.Zone(); offset%60 != 0 {
+		return nil, fmt.Errorf("the zone of %v is not of whole minutes: convert it with UTC()", t)
+	} else if t.Year() < 1 || t.Year() > 9999 {
+		return nil, fmt.Errorf("the year %d is not from 1 to 9999: store the time as a number", t.Year())
+	} else if t.Nanosecond() != 0 {
+		layout = "2006-01-02T15:04:05.000000Z07:00"
+	}
+	return appendString(append(out, cborTag), cborText, t.AppendFormat(make([]byte, 0, 32), layout)), nil
+}
+
+func (e encodeState) pointer(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+	if v.IsNil() {
+		return append(out, cborNull), nil
+	}
+	all, err := e.value(out, v.Elem(), s.elem)
+	if err == nil && s.elem.writes != 0 && isNull(all[len(out):]) {
+		e.earlier = true // The marshaler's null would come back as a nil pointer.
+		return e.value(out, v.Elem(), s.elem)
+	}
+	return all, err
+}
+
+func (e encodeState) list(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
+	if s.elem.typ.Kind() == reflect.Uint8 && (e.earlier || s.elem.writes&(viaJSON|viaText) == 0) {
+		if v.Kind() == reflect.Array {
+			v = addressable(v)
+		}
+		return appendString(out, cborBytes, v.Bytes()), nil
+	}
+	out = appendHead(out, cborList, uint64(v.Len()))
+	for at := range v.Len() {
+		if out, err = e.value(out, v.Index(at), s.elem); err != nil {
+			return nil, inPart(err, "[%d]", at)
+		}
+	}
+	return out, nil
+}
+
+// hasTextKeys reports whether the first release could store the map.
+func (e encodeState) hasTextKeys(v reflect.Value, s *shape) bool {
+	for key := range v.Seq() {
+		if item, err := e.value(nil, key, s.key); err != nil || majorOf(item) != cborText {
+			return false
+		}
+	}
+	return true
+}
+
+func (e encodeState) set(out []byte, v reflect.Value, s *shape) ([]byte, error) {
+	e.earlier = false
+	items := make([][]byte, 0, v.Len())
+	for key := range v.Seq() {
+		item, err := e.value(nil, key, s.key)
+		if err != nil {
+			return nil, inPart(err, "[%s]", "an element")
+		}
+		if key.Kind() == reflect.Interface && (majorOf(item) == cborList || majorOf(item) == cborDict) {
+			return nil, fmt.Errorf("%v would come back as a slice or map, which no set can hold: "+
+				"give the set a concrete type", key.Elem().Type())
+		}
+		items = append(items, item)
+	}
+	slices.SortFunc(items, compareInSet)
+	out = appendHead(out, cborList, uint64(len(items)))
+	for at, item := range items {
+		if at > 0 && bytes.Equal(item, items[at-1]) {
+			return nil, errSameKey
+		}
+		out = append(out, item...)
+	}
+	return out, nil
+}
+
+func (e encodeState) dict(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
+	type entry struct {
+		name       string
+		start, end int
+	}
+	out = appendHead(out, cborDict, uint64(v.Len()))
+	first, entries := len(out), make([]entry, 0, v.Len())
+	key, elem := reflect.New(s.key.typ).Elem(), reflect.New(s.elem.typ).Elem()
+	for each := v.MapRange(); each.Next(); {
+		key.SetIterKey(each)
+		elem.SetIterValue(each)
+		it := entry{start: len(out)}
+		if it.name, err = e.keyText(key, s.key); err == nil {
+			out, err = appendText(out, it.name)
+		}
+		if err != nil {
+			return nil, inPart(err, "[%s]", "a key")
+		}
+		if out, err = e.value(out, elem, s.elem); err != nil {
+			return nil, inPart(err, "[%q]", it.name)
+		}
+		it.end = len(out)
+		entries = append(entries, it)
+	}
+	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.name, b.name) })
+	unsorted := bytes.Clone(out[first:])
+	out = out[:first]
+	for at, it := range entries {
+		if at > 0 && it.name == entries[at-1].name {
+			return nil, inPart(errSameKey, "[%q]", it.name)
+		}
+		out = append(out, unsorted[it.start-first:it.end-first]...)
+	}
+	return out, nil
+}
+
+// keyText returns the text for a map's key, which is addressable.
+func (e encodeState) keyText(key reflect.Value, s *shape) (string, error) {
+	switch hasMethods := s.writes|s.reads != 0; {
+	case key.Kind() == reflect.String && (s.writes|s.reads)&viaCBOR == 0:
+		return key.String(), nil
+	case key.CanInt() && !hasMethods && s.typ != durationType:
+		return strconv.FormatInt(key.Int(), 10), nil
+	case key.CanUint() && !hasMethods:
+		return strconv.FormatUint(key.Uint(), 10), nil
+	}
+	e.earlier = key.Kind() == reflect.Interface
+	item, err := e.value(nil, key, s)
+	if err == nil && majorOf(item) == cborText && (e.earlier || s.writes&viaCBOR != 0) {
+		return string(stringOf(item)), nil
+	}
+	var viaMethod []byte // It comes first, as in encoding/json. If it fails, the other form may serve.
+	if s.writes&viaText != 0 || s.typ == timeType {
+		viaMethod, _ = writeVia(viaText, key)
+	}
+	for _, item := range [][]byte{viaMethod, item} {
+		if len(item) == 0 {
+			continue
+		}
+		text, ok := textOf(item)
+		if n, isInteger := integerOf(item); isInteger {
+			text, ok = strconv.AppendInt(nil, n, 10), true
+		}
+		back := reflect.New(s.typ).Elem()
+		if ok && decodeKey(appendString(nil, cborText, text), back, s) == nil && alike(key, back) {
+			return string(text), nil
+		}
+	}
+	return "", cmp.Or(err, fmt.Errorf("a key of type %v would not come back from a text: use a string, "+
+		"an integer, or a type with MarshalText and UnmarshalText", s.typ))
+}
+
+func (e encodeState) record(out []byte, v reflect.Value, s *shape) (_ []byte, err error) {
+	if len(s.dropped) > 0 {
+		v = addressable(v)
+	}
+	if f := s.lostField(v); f != nil {
+		return nil, inPart(f.loss, ".%s", f.path)
+	}
+	major, start, count := byte(cborDict), len(out), uint64(0)
+	if s.toArray {
+		major = cborList
+	}
+	out = append(out, 0) // Most heads have one byte.
+	for at := range s.fields {
+		f := &s.fields[at]
+		part := f.in(v)
+		if !s.toArray {
+			if !part.IsValid() || f.isOmitted(part) {
+				continue
+			}
+			out = appendString(out, cborText, f.name)
+		}
+		if count++; !part.IsValid() {
+			out = append(out, cborNull)
+		} else if out, err = e.value(out, part, f.shape); err != nil {
+			return nil, inPart(err, ".%s", f.path)
+		}
+	}
+	return slices.Replace(out, start, start+1, appendHead(make([]byte, 0, 9), major, count)...), nil
+}
+
+// lostField returns a field that has contents and is not stored, or nil.
+func (s *shape) lostField(v reflect.Value) *structField {
+	for at := range s.dropped {
+		if part := s.dropped[at].in(v); part.IsValid() && !isBlank(part) {
+			return &s.dropped[at]
+		}
+	}
+	return nil
+}
+
+func (f *structField) isOmitted(v reflect.Value) bool {
+	return f.isWrapped && isBlank(v) || f.omitEmpty && f.isEmpty(v) || f.omitZero && f.isZero(v)
+}
+
+// isEmpty is the rule of fxamacker/cbor for omitempty, except that it omits nothing with contents.
+func (s *shape) isEmpty(v reflect.Value) bool {
+	switch {
+	case s.typ == timeType || s.typ == bigIntType || s.typ == cborTagType:
+		return false
+	case s.writes&viaCBOR != 0 && s.typ != rawType && s.typ != bytesType:
+		return false
+	case s.writes&viaBinary != 0:
+		item, err := writeVia(viaBinary, addressable(v))
+		return err == nil && len(item) == 1 && isBlank(v)
+	}
+	switch v.Kind() {
+	case reflect.Array, reflect.Slice, reflect.Map:
+		return v.Len() == 0
+	case reflect.Struct:
+		return s.lostField(v) == nil && !slices.ContainsFunc(s.fields, func(f structField) bool {
+			part := f.in(v)
+			if f.isWrapped {
+				return part.IsValid() && !isBlank(part)
+			}
+			return s.toArray || !f.omitEmpty || part.IsValid() && !f.isEmpty(part)
+		})
+	}
+	return v.IsZero()
+}
+
+// isZero is the rule for omitzero. It does not trust IsZero alone, which an embedded field may provide.
+func (s *shape) isZero(v reflect.Value) bool {
+	if s.toArray && s.writes&viaCBOR == 0 {
+		return false
+	}
+	own, ok := addressable(v).Addr().Interface().(interface{ IsZero() bool })
+	if !ok {
+		return v.IsZero()
+	}
+	isZero := false
+	return guarded(func() error { isZero = own.IsZero(); return nil }) == nil && isZero &&
+		alike(v, reflect.Zero(s.typ))
+}

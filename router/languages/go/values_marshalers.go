@@ -1,0 +1,365 @@
+package quorate
+
+// Types that write and read themselves.
+//
+// The first release ignored MarshalJSON and MarshalText, and stored such a type by its kind. Those values
+// must read as they did, so the kind wins where an item fits both. A marshaler may also leave something out.
+// The encoder therefore reads its own item again, and takes the next form if the value does not come back.
+
+import (
+	"bytes"
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"reflect"
+	"slices"
+
+	"github.com/fxamacker/cbor/v2"
+)
+
+// formats is a set of the ways to write or read a type.
+type formats uint8
+
+const (
+	viaCBOR formats = 1 << iota
+	viaJSON
+	viaText
+	viaBinary
+	viaGob // Only for big.Float, whose text may stand for another number.
+	viaKind
+)
+
+var marshalerNames = map[formats]string{
+	viaCBOR: "CBOR", viaJSON: "JSON", viaText: "Text", viaBinary: "Binary", viaGob: "Text",
+}
+
+func formatIf[I any](t reflect.Type, format formats) formats {
+	if reflect.PointerTo(t).Implements(reflect.TypeFor[I]()) {
+		return format
+	}
+	return 0
+}
+
+func formatsOf(t reflect.Type) (writes, reads formats) {
+	writes = formatIf[cbor.Marshaler](t, viaCBOR) | formatIf[json.Marshaler](t, viaJSON) |
+		formatIf[encoding.TextMarshaler](t, viaText) | formatIf[encoding.BinaryMarshaler](t, viaBinary)
+	reads = formatIf[cbor.Unmarshaler](t, viaCBOR) | formatIf[json.Unmarshaler](t, viaJSON) |
+		formatIf[encoding.TextUnmarshaler](t, viaText) | formatIf[encoding.BinaryUnmarshaler](t, viaBinary)
+	switch t {
+	case bigFloatType:
+		return writes | viaGob, reads | viaGob
+	case rawJSONType:
+		return 0, reads // It stays bytes: only so does it come back with its spaces and escapes.
+	}
+	return writes, reads
+}
+
+// guarded turns a panic of the program's own method into an error. Many panic on a zero value.
+func guarded(call func() error) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("panic: %v", cause)
+		}
+	}()
+	return call()
+}
+
+// writeVia calls a marshaler of an addressable value. It returns an item, or for viaJSON the JSON.
+func writeVia(format formats, v reflect.Value) (data []byte, err error) {
+	it := v.Addr().Interface()
+	err = guarded(func() (err error) {
+		switch format {
+		case viaCBOR:
+			if data, err = it.(cbor.Marshaler).MarshalCBOR(); err == nil {
+				err = decoder.Wellformed(data)
+			}
+		case viaJSON:
+			data, err = it.(json.Marshaler).MarshalJSON()
+		case viaText:
+			if data, err = it.(encoding.TextMarshaler).MarshalText(); err == nil {
+				data, err = appendText(nil, string(data))
+			}
+		case viaBinary:
+			data, err = it.(encoding.BinaryMarshaler).MarshalBinary()
+			data = appendString(nil, cborBytes, data)
+		case viaGob:
+			data, err = it.(*big.Float).GobEncode()
+			data = appendString(nil, cborBytes, data)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("Marshal%s of %v failed: %w", marshalerNames[format], v.Type(), err)
+	}
+	return data, nil
+}
+
+// readVia calls an unmarshaler of an addressable value.
+func readVia(format formats, data []byte, v reflect.Value) error {
+	it := v.Addr().Interface()
+	err := guarded(func() error {
+		switch format {
+		case viaCBOR:
+			return it.(cbor.Unmarshaler).UnmarshalCBOR(data)
+		case viaJSON:
+			return it.(json.Unmarshaler).UnmarshalJSON(data)
+		case viaText:
+			return it.(encoding.TextUnmarshaler).UnmarshalText(data)
+		case viaBinary:
+			return it.(encoding.BinaryUnmarshaler).UnmarshalBinary(data)
+		}
+		return it.(*big.Float).GobDecode(data)
+	})
+	if err != nil {
+		return fmt.Errorf("Unmarshal%s of %v failed: %w", marshalerNames[format], v.Type(), err)
+	}
+	return nil
+}
+
+// byMarshaler returns the item for an addressable value whose type has a marshaler.
+func (e encodeState) byMarshaler(v reflect.Value, s *shape) (item []byte, err error) {
+	if s.writes&viaCBOR != 0 {
+		return e.attempt(viaCBOR, v, s)
+	}
+	order := [...]formats{viaJSON, viaText, viaBinary, viaGob, viaKind}
+	if e.earlier && s.isOpaque {
+		order = [...]formats{viaBinary, viaJSON, viaText, viaGob, viaKind}
+	} else if e.earlier {
+		order = [...]formats{viaBinary, viaKind, viaJSON, viaText, viaGob}
+	}
+	var first error
+	for _, format := range order {
+		if format == viaKind {
+			item, err = e.byKind(nil, v, s)
+			if err == nil && s.isOpaque && len(item) == 1 {
+				continue // A reader takes the empty dict for a lost value.
+			}
+		} else if s.writes&format != 0 {
+			item, err = e.attempt(format, v, s)
+		} else {
+			continue
+		}
+		if err == nil {
+			return item, nil
+		}
+		first = cmp.Or(first, err)
+	}
+	if s.isOpaque && isBlank(v) {
+		return []byte{cborNull}, nil
+	}
+	return nil, first
+}
+
+// attempt returns the item of one marshaler, if the value comes back from it.
+func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte, error) {
+	data, err := writeVia(format, v)
+	if err != nil {
+		return nil, err
+	}
+	embedded := embeddedAuthor(format, data, v)
+	if format&(viaCBOR|viaBinary) != 0 && embedded < 0 && (e.earlier || s.reads&format != 0) {
+		return data, nil // The first release stored this, and programs rely on it.
+	}
+	if embedded >= 0 && format != viaCBOR && !e.earlier && s.isBlankBeside(embedded, v) {
+		// The other fields are blank only in this value. All values of the type should have one form.
+		if item, err := e.byKind(nil, v, s); err == nil {
+			return item, nil
+		}
+	}
+	styles := []jsonStyle{0}
+	if format == viaJSON {
+		if styles = append(styles, jsonLiteral); isOnlyMap(s) {
+			styles = append([]jsonStyle{jsonSorted}, styles...)
+		}
+	}
+	for _, style := range styles {
+		item := data
+		if format == viaJSON {
+			if item, err = fromJSON(data, style); err != nil {
+				return nil, fmt.Errorf("MarshalJSON of %v failed: %w", s.typ, err)
+			}
+			if (v.CanInt() || v.CanUint() || v.CanFloat()) && (isInteger(item) || isFloat(item)) {
+				return e.byKind(nil, v, s) // The number may have another unit, and no reader could tell.
+			}
+			if isNull(item) && s.elem != nil && v.Kind() != reflect.Array && v.Len() == 0 {
+				return e.byKind(nil, v, s) // Null would come back as a nil map, which takes no entries.
+			}
+		}
+		back := reflect.New(s.typ).Elem()
+		if err = decodeValue(item, back, s); err == nil && alike(v, back) {
+			return item, nil
+		}
+	}
+	name := marshalerNames[format]
+	switch {
+	case embedded >= 0:
+		return nil, fmt.Errorf("%v has Marshal%s from its embedded field %s, which would lose the other "+
+			"fields: give that field a name", s.typ, name, s.typ.Field(embedded).Name)
+	case s.reads&format == 0:
+		return nil, fmt.Errorf("%v would not come back from Marshal%s: give it Unmarshal%[2]s", s.typ, name)
+	case err != nil:
+		return nil, fmt.Errorf("%v cannot read what its Marshal%s writes: %w", s.typ, name, err)
+	}
+	return nil, fmt.Errorf("%v would come back from Marshal%s as another value: round it to what that "+
+		"method keeps, tag the fields that may be lost `json:\"-\"`, or give it a method Equal", s.typ, name)
+}
+
+// embeddedAuthor returns the embedded field whose marshaler writes the same as the whole struct's, or -1. Go
+// promotes such a method to the struct, although it knows none of the other fields.
+func embeddedAuthor(format formats, data []byte, v reflect.Value) int {
+	if v.Kind() != reflect.Struct || v.NumField() < 2 {
+		return -1
+	}
+	for at := range v.NumField() {
+		if !v.Type().Field(at).Anonymous {
+			continue
+		}
+		if part := reflect.Indirect(fieldAt(v, at)); part.IsValid() {
+			if part.Type() != timeType && shapeOf(part.Type()).writes&format == 0 {
+				continue
+			}
+			if own, err := writeVia(format, part); err == nil && bytes.Equal(own, data) {
+				return at
+			}
+		}
+	}
+	return -1
+}
+
+// isBlankBeside reports whether a struct stores fields beside an embedded one, and all of them are blank.
+func (s *shape) isBlankBeside(embedded int, v reflect.Value) (found bool) {
+	for _, f := range s.fields {
+		if f.index[0] != embedded {
+			if part := f.in(v); part.IsValid() && !isBlank(part) {
+				return false
+			}
+			found = true
+		}
+	}
+	return found
+}
+
+// isOnlyMap reports whether a type is or wraps a map. Its marshaler may write in another order each time.
+func isOnlyMap(s *shape) bool {
+	t := s.typ
+	if all := slices.Concat(s.fields, s.dropped); len(all) == 1 {
+		t = t.FieldByIndex(all[0].index).Type
+	}
+	return t.Kind() == reflect.Map
+}
+
+var errEmptied = errors.New("the dict is empty, since an earlier client dropped the contents: " +
+	"write the value again, or delete it")
+
+// decodeByUnmarshaler reads an item that is not null into a type with an unmarshaler.
+func decodeByUnmarshaler(item []byte, v reflect.Value, s *shape) error {
+	if format := s.reads & (viaBinary | viaGob); format != 0 && majorOf(item) == cborBytes {
+		return readVia(format, bytes.Clone(stringOf(item)), v)
+	}
+	before := reflect.Zero(s.typ)
+	if !v.IsZero() {
+		before = reflect.ValueOf(v.Interface())
+	}
+	isRecord := v.Kind() == reflect.Struct && majorOf(item) == cborDict
+	var err error
+	if !s.isOpaque || isRecord && s.knownKeys(item) > 0 || s.toArray && len(s.fields) > 0 {
+		err = decodeByKind(item, v, s)
+		if err == nil && !(isRecord && s.prefersJSON(item, v)) || errors.Is(err, errEmptied) {
+			return err
+		}
+	} else if isRecord {
+		if count, _ := contentsOf(item); count == 0 && !s.writesEmptyDict() {
+			return errEmptied
+		}
+	}
+	var own error
+	succeeds := func(format formats, data []byte) bool {
+		v.Set(before)
+		failed := readVia(format, data, v)
+		own = cmp.Or(own, failed)
+		return failed == nil
+	}
+	var quoted []byte
+	if s.reads&viaJSON != 0 && majorOf(item) != cborBytes {
+		if quoted, own = appendJSON(nil, item, false); own == nil && succeeds(viaJSON, quoted) {
+			return nil
+		}
+	}
+	if text, ok := textOf(item); ok && s.reads&viaText != 0 && succeeds(viaText, bytes.Clone(text)) {
+		return nil
+	}
+	if quoted != nil {
+		if bare := must(appendJSON(nil, item, true)); !bytes.Equal(bare, quoted) && succeeds(viaJSON, bare) {
+			return nil
+		}
+	}
+	v.Set(before)
+	return cmp.Or(own, err, misfit(item, s))
+}
+
+// knownKeys returns how many keys of a dict are names of the struct's fields.
+func (s *shape) knownKeys(dict []byte) (known int) {
+	for _, key := range keysOf(dict) {
+		if _, ok := s.byName[key]; ok {
+			known++
+		}
+	}
+	return known
+}
+
+func keysOf(dict []byte) (keys []string) {
+	if majorOf(dict) != cborDict {
+		return nil
+	}
+	for count, rest := contentsOf(dict); count > 0; count-- {
+		var key []byte
+		key, rest = cutItem(rest)
+		_, rest = cutItem(rest)
+		text, _ := textOf(key)
+		keys = append(keys, string(text))
+	}
+	return keys
+}
+
+// throughJSON reads an item by UnmarshalJSON, and returns the value with what MarshalJSON makes of it.
+func (s *shape) throughJSON(item []byte) (v reflect.Value, again []byte, ok bool) {
+	if s.reads&s.writes&viaJSON == 0 {
+		return v, nil, false
+	}
+	for _, bare := range []bool{false, true} {
+		v = reflect.New(s.typ).Elem()
+		data, err := appendJSON(nil, item, bare)
+		if err != nil || readVia(viaJSON, data, v) != nil {
+			continue
+		}
+		if data, err = writeVia(viaJSON, v); err == nil {
+			again, err = fromJSON(data, 0)
+		}
+		return v, again, err == nil
+	}
+	return v, nil, false
+}
+
+func (s *shape) writesEmptyDict() bool {
+	_, again, ok := s.throughJSON([]byte{cborDict})
+	return ok && again[0] == cborDict
+}
+
+// prefersJSON decides about a dict that the struct's fields could read, with the result byFields.
+// UnmarshalJSON wins if it knows more of the keys, or if it agrees and so can only add unexported fields.
+func (s *shape) prefersJSON(dict []byte, byFields reflect.Value) bool {
+	v, again, ok := s.throughJSON(dict)
+	if !ok {
+		return false
+	}
+	written := map[string]bool{}
+	for _, key := range keysOf(again) {
+		written[key] = true
+	}
+	known := slices.DeleteFunc(keysOf(dict), func(key string) bool { return !written[key] })
+	return len(known) > s.knownKeys(dict) ||
+		!slices.ContainsFunc(s.fields, func(f structField) bool { return !alike(f.in(v), f.in(byFields)) })
+}
