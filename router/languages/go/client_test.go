@@ -37,6 +37,13 @@ func connect(t *testing.T, config Config) (context.Context, *Client) {
 	return t.Context(), c
 }
 
+func must[T any](it T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return it
+}
+
 func same[T any](t *testing.T, got, want T) {
 	if t.Helper(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %.200s, want %.200s", fmt.Sprint(got), fmt.Sprint(want))

@@ -2,12 +2,12 @@ package quorate
 
 import (
 	"bytes"
-	"fmt"
 	"math"
-	"reflect"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"quorate/internal/values"
 )
 
 // Forever is the duration that never ends.
@@ -40,23 +40,6 @@ func Causal(position Position) Option { return WithRead(ReadLevel{Causal: &posit
 // Stale lets the answer to a read be at most this old.
 func Stale(age time.Duration) Option { return WithRead(ReadLevel{Stale: &age}) }
 
-var (
-	encoder = must(cbor.EncOptions{
-		Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired, NilContainers: cbor.NilContainerAsEmpty,
-	}.EncMode())
-	decoder = must(cbor.DecOptions{
-		DefaultMapType: reflect.TypeFor[map[string]any](), IntDec: cbor.IntDecConvertSignedOrFail,
-		MaxArrayElements: messageBytesMax, MaxMapPairs: messageBytesMax,
-	}.DecMode())
-)
-
-func must[T any](it T, err error) T {
-	if err != nil {
-		panic(err)
-	}
-	return it
-}
-
 // Marshal encodes a value as all calls do. It fails with [ErrInvalidArgument] if a part of the value would be
 // lost, such as an unexported field that is neither zero nor tagged `json:"-"`.
 //
@@ -68,45 +51,26 @@ func must[T any](it T, err error) T {
 // MarshalBinary and the type's fields from which the value comes back.
 func Marshal(value any) (Raw, error) { return marshal(value, false) }
 
-// marshal gives equal values the same bytes. With earlier, a value keeps the form in which the first release
-// of this client stored it, if that form holds all of the value.
 func marshal(value any, earlier bool) (Raw, error) {
-	data, err := encodeState{earlier: earlier}.dynamic(make([]byte, 0, 64), reflect.ValueOf(value))
+	data, err := values.Encode(value, earlier)
 	if err != nil {
 		return nil, failure(ErrInvalidArgument, RetryNever, "the value cannot be stored", err)
 	}
 	return data, nil
 }
 
-// Unmarshal decodes a value as all calls do. It fails with [ErrUnreadable], also if it would have to round a
-// number or cut a list. An any gets nil, bool, int64, float64, string, []byte, time.Time, []any or
+// Unmarshal decodes a value as all calls do. It fails with [ErrUnreadable], also if it would have to change an
+// integer or cut a list. An any gets nil, bool, int64, float64, string, []byte, time.Time, []any or
 // map[string]any.
 func Unmarshal(data Raw, to any) error {
 	var e *Error
 	if _, raw := to.(*Raw); !raw && bytes.HasPrefix(data, []byte{0xd8, 24}) {
 		e = failure(ErrUnreadable, RetryNever, "the stored bytes are no value", nil)
-	} else if err := decodeInto(data, to); err != nil {
+	} else if err := values.Decode(data, to); err != nil {
 		e = failure(ErrUnreadable, RetryNever, "the value has another type", err)
 	} else {
 		return nil
 	}
 	e.Raw = bytes.Clone(data)
 	return e
-}
-
-// partError says which part of a value an error is about, as in ".Lines[0].Price".
-type partError struct {
-	path  string
-	cause error
-}
-
-func (e *partError) Error() string { return fmt.Sprintf("%.120s: %v", e.path, e.cause) }
-func (e *partError) Unwrap() error { return e.cause }
-
-// inPart puts a step in front of the error's path.
-func inPart(err error, format string, step any) error {
-	if inner, ok := err.(*partError); ok {
-		return &partError{fmt.Sprintf(format, step) + inner.path, inner.cause}
-	}
-	return &partError{fmt.Sprintf(format, step), err}
 }

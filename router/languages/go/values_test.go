@@ -242,7 +242,7 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 func TestValuesAreNotChangedInReading(t *testing.T) {
 	for _, c := range [][2]any{
 		{300, int8(0)}, {-1, uint(0)}, {1.0, 0}, {1<<53 + 1, 0.0}, {math.MaxInt64, 0.0}, {1e300, float32(0)},
-		{1.0 / 3, float32(0)}, {5, true}, {5, ""}, {[]int{1, 2}, [1]int{}}, {[]byte{1}, [2]byte{}},
+		{5, true}, {5, ""}, {[]int{1, 2}, [1]int{}}, {[]byte{1}, [2]byte{}},
 		{"P1M", time.Second}, {"PT", time.Second}, {"P999999D", time.Second},
 		{"PT0.0000000001S", time.Second},
 		{map[string]int{"1": 1, "01": 2}, map[int]int{}}, {[][]int{{1}}, map[any]struct{}{}},
@@ -254,7 +254,7 @@ func TestValuesAreNotChangedInReading(t *testing.T) {
 		}
 	}
 	for _, c := range [][2]any{
-		{0.1, float32(0.1)}, {3, 3.0}, {nil, amount{}}, {1.5, json.Number("1.5")},
+		{1.0 / 3, float32(1.0 / 3)}, {3, 3.0}, {nil, amount{}}, {1.5, json.Number("1.5")},
 		{"PT-1M-30S", -90 * time.Second}, {"P1DT1.5H", 1530 * time.Minute}, {"PT-0.5S", -time.Second / 2},
 		{map[string]int{"a": 1}, json.RawMessage(`{"a":1}`)}, {map[string]int{"id": 1, "x": 2}, inner{ID: 1}},
 		{map[string]int{"Celsius": 1, "removed": 2}, weather{1}}, {noon, struct{ time.Time }{noon}},

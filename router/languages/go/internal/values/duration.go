@@ -1,4 +1,4 @@
-package quorate
+package values
 
 // Durations as texts by ISO 8601.
 

@@ -1,4 +1,4 @@
-package quorate
+package values
 
 // What encoding and decoding need to know about a type. Each type is analysed once.
 
@@ -17,7 +17,7 @@ import (
 
 var (
 	timeType, durationType      = reflect.TypeFor[time.Time](), reflect.TypeFor[time.Duration]()
-	rawType, bytesType          = reflect.TypeFor[Raw](), reflect.TypeFor[Bytes]()
+	rawType, bytesType          = reflect.TypeFor[cbor.RawMessage](), reflect.TypeFor[cbor.ByteString]()
 	bigIntType, bigFloatType    = reflect.TypeFor[big.Int](), reflect.TypeFor[big.Float]()
 	rawJSONType, jsonNumberType = reflect.TypeFor[json.RawMessage](), reflect.TypeFor[json.Number]()
 	cborTagType                 = reflect.TypeFor[cbor.Tag]()

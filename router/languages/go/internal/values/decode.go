@@ -1,6 +1,6 @@
-package quorate
+package values
 
-// Decodes values by their kinds. values_marshalers.go has the types with methods of their own.
+// Decodes values by their kinds. marshalers.go has the types with methods of their own.
 
 import (
 	"bytes"
@@ -11,9 +11,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/fxamacker/cbor/v2"
 )
 
-func decodeInto(data []byte, to any) error {
+// Decode reads into what the pointer to points at.
+func Decode(data []byte, to any) error {
 	v := reflect.ValueOf(to)
 	if _, isAny := to.(*any); isAny || v.Kind() != reflect.Pointer || v.IsNil() {
 		return decoder.Unmarshal(data, to)
@@ -62,7 +65,7 @@ func decodeByKind(item []byte, v reflect.Value, s *shape) error {
 			return nil
 		}
 	case reflect.Float32, reflect.Float64:
-		if x, ok := exactFloat(item, s.typ.Bits()); ok {
+		if x, ok := fittingFloat(item, s.typ.Bits()); ok {
 			v.SetFloat(x)
 			return nil
 		}
@@ -118,8 +121,8 @@ func describeItem(item []byte) string {
 	}[item[0]>>5]
 }
 
-// exactFloat returns a number if a float of that size keeps its digits.
-func exactFloat(item []byte, bits int) (x float64, ok bool) {
+// fittingFloat returns a number for a float of that size. A float32 may round a float, but no integer.
+func fittingFloat(item []byte, bits int) (x float64, ok bool) {
 	if n, isInteger := integerOf(item); isInteger {
 		if x = float64(n); bits == 32 {
 			x = float64(float32(n))
@@ -129,8 +132,7 @@ func exactFloat(item []byte, bits int) (x float64, ok bool) {
 		return 0, false
 	}
 	x = floatOf(item)
-	return x, bits == 64 || float64(float32(x)) == x || math.IsNaN(x) ||
-		strconv.FormatFloat(float64(float32(x)), 'e', -1, 32) == strconv.FormatFloat(x, 'e', -1, 64)
+	return x, bits == 64 || math.IsInf(x, 0) || !math.IsInf(float64(float32(x)), 0)
 }
 
 func decodeList(item []byte, v reflect.Value, s *shape) error {
@@ -180,7 +182,7 @@ func decodeMap(whole []byte, v reflect.Value, s *shape) error {
 			return inPart(err, "[%s]", "a key")
 		}
 		if key.Kind() == reflect.Interface && majorOf(first) == cborBytes {
-			key.Set(reflect.ValueOf(Bytes(stringOf(first))))
+			key.Set(reflect.ValueOf(cbor.ByteString(stringOf(first))))
 		}
 		if key.Kind() != reflect.String && !key.Comparable() {
 			return fmt.Errorf("%s cannot be a key of %v: read it as a slice", describeItem(first), s.typ)

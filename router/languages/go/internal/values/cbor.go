@@ -1,4 +1,4 @@
-package quorate
+package values
 
 // The items of CBOR (RFC 8949). The functions that read need well-formed data.
 

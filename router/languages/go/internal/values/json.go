@@ -1,4 +1,4 @@
-package quorate
+package values
 
 // Converts between items and the JSON of a type's own methods. A number whose digits no int64 or float64
 // keeps is stored as a text.

@@ -1,4 +1,4 @@
-package quorate
+package values
 
 // Says whether a value has contents, and whether it has come back.
 

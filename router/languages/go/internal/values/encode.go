@@ -1,6 +1,6 @@
-package quorate
+package values
 
-// Encodes values by their kinds. values_marshalers.go has the types with methods of their own.
+// Encodes values by their kinds. marshalers.go has the types with methods of their own.
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package quorate
+package values
 
 // Types that write and read themselves.
 //

@@ -1,0 +1,52 @@
+// Package values converts between Go's values and the CBOR that all languages share.
+package values
+
+import (
+	"fmt"
+	"reflect"
+
+	"github.com/fxamacker/cbor/v2"
+)
+
+// membersMax is more than any message has room for.
+const membersMax = 2 << 20
+
+var (
+	encoder = must(cbor.EncOptions{
+		Time: cbor.TimeRFC3339Nano, TimeTag: cbor.EncTagRequired, NilContainers: cbor.NilContainerAsEmpty,
+	}.EncMode())
+	decoder = must(cbor.DecOptions{
+		DefaultMapType: reflect.TypeFor[map[string]any](), IntDec: cbor.IntDecConvertSignedOrFail,
+		MaxArrayElements: membersMax, MaxMapPairs: membersMax,
+	}.DecMode())
+)
+
+func must[T any](it T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return it
+}
+
+// Encode gives equal values the same bytes. With earlier, a value keeps the form in which the first release
+// of this client stored it, if that form holds all of the value.
+func Encode(value any, earlier bool) ([]byte, error) {
+	return encodeState{earlier: earlier}.dynamic(make([]byte, 0, 64), reflect.ValueOf(value))
+}
+
+// partError says which part of a value an error is about, as in ".Lines[0].Price".
+type partError struct {
+	path  string
+	cause error
+}
+
+func (e *partError) Error() string { return fmt.Sprintf("%.120s: %v", e.path, e.cause) }
+func (e *partError) Unwrap() error { return e.cause }
+
+// inPart puts a step in front of the error's path.
+func inPart(err error, format string, step any) error {
+	if inner, ok := err.(*partError); ok {
+		return &partError{fmt.Sprintf(format, step) + inner.path, inner.cause}
+	}
+	return &partError{fmt.Sprintf(format, step), err}
+}
