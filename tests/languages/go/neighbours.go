@@ -60,6 +60,6 @@ func forms(ctx context.Context, client *quorate.Client) {
 		!must(users.Remove(ctx, "c", quorate.WithValue(ann), quorate.WithRevision(1))),
 		client.Transact(ctx, users.Step().Put("d", bob), users.Step().CompareAndSet("c", ann, bob)) == nil,
 		must(value.CompareAndSet(ctx, ann, bob)), must(index, err) == 2, must(list.Remove(ctx, ann)),
-		must(kv.Transact(ctx, checks, nil, nil)).Succeeded,
+		must(kv.Transact(ctx, checks, nil, nil)).Held,
 	)
 }

@@ -53,7 +53,7 @@ public class Neighbours {
             List<Check<String, User>> checks =
                 List.of(Check.of("a", Option.value(ann)), Check.of("b", Option.value(ann)));
             var kv = client.kv("kv", String.class, User.class);
-            assert kv.transact(checks, List.of(), List.of()).succeeded();
+            assert kv.transact(checks, List.of(), List.of()).held();
         }
     }
 
