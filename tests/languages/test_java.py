@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 import signal
@@ -13,11 +12,9 @@ from contextlib import contextmanager
 import pytest
 
 import quorate.blocking
-from quorate.primitives.wire.codec import encode_value
 from quorate.router.languages.schema import camel, load
 from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S
-from tests.languages.api import SECRET, proxy
 from tests.languages.jvm import java, maven, needs_java
 from tests.languages.revoking import revoking
 
@@ -53,17 +50,6 @@ def start(node, tmp_path):
 def test_the_scenario_holds(start, name):
     with start(name) as process:
         process.wait()
-
-
-@long
-def test_values_are_stored_as_the_vectors_say(start, node):
-    vectors = json.loads((ROOT / "router/languages/values.json").read_text())
-    with proxy(node.url) as at, start("values", QUORATE_PROXY=at.address, QUORATE_PROXY_SECRET=SECRET) as one:
-        one.wait()
-    with quorate.blocking.connect(node.url, namespace="values") as client:
-        for name in ("typed", "copied"):
-            stored = {key: encode_value(value).hex() for key, value in client.map(name).items()}
-            assert stored == {one["name"]: one["stored"] for one in vectors if "stored" in one}
 
 
 @long
@@ -124,7 +110,7 @@ def test_a_proxy_on_a_unix_socket_needs_its_secret(start, node, tmp_path_factory
     with subprocess.Popen(command, env=environment(**where), stdout=subprocess.PIPE) as served:
         try:
             served.stdout.readline()
-            with start("values", **where), start("values", code=1, QUORATE_PROXY_SECRET="wrong", **where):
+            with start("connects", **where), start("connects", code=1, QUORATE_PROXY_SECRET="wrong", **where):
                 pass
         finally:
             served.kill()

@@ -34,6 +34,11 @@
       <artifactId>jackson-datatype-jsr310</artifactId>
       <version>${jackson.version}</version>
     </dependency>
+    <dependency>
+      <groupId>com.fasterxml.jackson.datatype</groupId>
+      <artifactId>jackson-datatype-jdk8</artifactId>
+      <version>${jackson.version}</version>
+    </dependency>
   </dependencies>
 
   <build>
@@ -51,6 +56,7 @@
             <goals><goal>add-source</goal></goals>
             <configuration>
               <sources>
+                <source>src/values</source>
                 <source>src/generated/client</source>
                 <source>src/generated/errors-a-o</source>
                 <source>src/generated/errors-p-z</source>

@@ -3,15 +3,12 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.lang.reflect.Type;
 import java.time.Duration;
-import java.time.Instant;
-import java.time.OffsetDateTime;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.CompletableFuture;
@@ -79,36 +76,6 @@ public class Scenarios {
         var lost = new CompletableFuture<Void>();
         held.onLost(() -> lost.complete(null));
         return lost;
-    }
-
-    @SuppressWarnings("unchecked")
-    static void values() {
-        Object[] all = {
-            "null", null, "true", true, "false", false, "zero", 0, "negative", -1000,
-            "largest integer", Long.MAX_VALUE, "smallest integer", Long.MIN_VALUE, "whole float", 1.0,
-            "short float", 1.5f, "long float", 0.1, "infinity", Double.POSITIVE_INFINITY, "empty text", "",
-            "text", "grüße 😀", "short text", "ab", "empty bytes", new byte[0], "bytes", new byte[] {0, -1},
-            "empty list", new ArrayList<>(), "list", new ArrayList<>(Arrays.asList(1, "a", null)),
-            "empty dict", new HashMap<>(), "record", new User("alice", 3, List.of("a")),
-            "date", Instant.parse("2030-01-02T03:04:05Z"),
-            "date with microseconds", Instant.parse("2030-01-02T03:04:05.123456Z"),
-            "date with an offset", OffsetDateTime.parse("2030-01-02T03:04:05+02:00"),
-        };
-        for (int at = 0; at < all.length; at += 2) {
-            var type = (Class<Object>) (all[at + 1] == null ? Object.class : all[at + 1].getClass());
-            var map = client.map("typed", Object.class, type);
-            map.put(all[at], all[at + 1]);
-            assert Objects.deepEquals(map.entry(all[at]).get().value(), all[at + 1]) : all[at];
-        }
-        for (var item : client.map("typed", String.class, Object.class).items()) {
-            client.map("copied", String.class, Object.class).put(item.getKey(), item.getValue());
-        }
-        var numbered = client.value("numbered", new TypeReference<Map<Integer, Object>>() {});
-        Map<Integer, Object> nested = Map.of(1, List.of(all[all.length - 1], "text"));
-        numbered.set(nested);
-        assert numbered.get().get().equals(nested);
-        client.queue("odd", String.class).offer("a");
-        assert fails(UnreadableException.class, client.queue("odd", Long.class)::take).raw()[1] == 'a';
     }
 
     static void bulk() {

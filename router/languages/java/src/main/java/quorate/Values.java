@@ -1,101 +1,76 @@
 package quorate;
 
-import com.fasterxml.jackson.core.JsonGenerator;
-import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.databind.DeserializationContext;
+import com.fasterxml.jackson.core.JsonProcessingException;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.JavaType;
-import com.fasterxml.jackson.databind.JsonSerializer;
+import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.ObjectReader;
+import com.fasterxml.jackson.databind.ObjectWriter;
 import com.fasterxml.jackson.databind.SerializationFeature;
-import com.fasterxml.jackson.databind.SerializerProvider;
-import com.fasterxml.jackson.databind.deser.std.UntypedObjectDeserializer;
 import com.fasterxml.jackson.databind.module.SimpleModule;
-import com.fasterxml.jackson.databind.ser.std.ToStringSerializer;
-import com.fasterxml.jackson.dataformat.cbor.CBORGenerator;
-import com.fasterxml.jackson.dataformat.cbor.CBORParser;
 import com.fasterxml.jackson.dataformat.cbor.databind.CBORMapper;
+import com.fasterxml.jackson.datatype.jdk8.Jdk8Module;
 import com.fasterxml.jackson.datatype.jsr310.JavaTimeModule;
 import java.io.IOException;
 import java.lang.reflect.Type;
-import java.math.BigDecimal;
-import java.time.Instant;
-import java.time.OffsetDateTime;
-import java.time.ZoneOffset;
-import java.time.ZonedDateTime;
-import java.time.format.DateTimeFormatter;
-import java.time.temporal.ChronoUnit;
 import java.util.Arrays;
-import java.util.Date;
-import java.util.UUID;
-import java.util.function.Function;
+import java.util.stream.Collectors;
 
-/** Keys and values as the CBOR that all languages share. */
+/**
+ * Keys and values as the CBOR that all languages share. Its parts are in src/values. They use only what
+ * Jackson 2.13 has, since a framework may choose the version.
+ */
 final class Values {
-    private static final int DATE_TAG = 0;
+    static final int DEPTH_MAX = 16;
     private static final byte[] UNREADABLE_TAG = {(byte) 0xd8, 24};
-    final ObjectMapper mapper;
+    private static final String ENDLESS = "cannot encode it: the value contains itself, or is nested deeper "
+        + "than " + DEPTH_MAX + " levels. Mark the field that leads back as transient or @JsonIgnore";
+    final ObjectMapper mapper = CBORMapper.builder()
+        .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
+        .disable(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
+        .disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
+        .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
+        .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT)
+        .enable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES).build();
+    private final Losses losses = new Losses(mapper);
 
     Values() {
-        var module = new SimpleModule("quorate")
-            .addSerializer(OffsetDateTime.class, date(it -> it))
-            .addSerializer(ZonedDateTime.class, date(ZonedDateTime::toOffsetDateTime))
-            .addSerializer(Instant.class, date(it -> it.atOffset(ZoneOffset.UTC)))
-            .addSerializer(Date.class, date(it -> Instant.ofEpochMilli(it.getTime())
-                .atOffset(ZoneOffset.UTC)))
-            .addSerializer(UUID.class, ToStringSerializer.instance)
-            .addSerializer(BigDecimal.class, ToStringSerializer.instance)
-            .addKeySerializer(Number.class, new JsonSerializer<Number>() {
-                @Override
-                public void serialize(Number key, JsonGenerator out, SerializerProvider all)
-                    throws IOException {
-                    out.writeFieldName(key.toString());
-                }
-            })
-            .addDeserializer(Object.class, new UntypedObjectDeserializer((JavaType) null, null) {
-                @Override
-                public Object deserialize(JsonParser in, DeserializationContext context) throws IOException {
-                    return in instanceof CBORParser cbor && cbor.getCurrentTag() == DATE_TAG
-                        ? OffsetDateTime.parse(in.getText()) : super.deserialize(in, context);
-                }
-            });
-        mapper = CBORMapper.builder().addModules(new JavaTimeModule(), module)
-            .disable(SerializationFeature.WRITE_DATES_AS_TIMESTAMPS)
-            .disable(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
-            .disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
-            .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
-            .disable(DeserializationFeature.ACCEPT_FLOAT_AS_INT).build();
-    }
-
-    private static <T> JsonSerializer<T> date(Function<T, OffsetDateTime> convert) {
-        return new JsonSerializer<>() {
+        var module = new SimpleModule("quorate") {
             @Override
-            public void serialize(T date, JsonGenerator out, SerializerProvider all) throws IOException {
-                if (out instanceof CBORGenerator cbor) cbor.writeTag(DATE_TAG);
-                var time = convert.apply(date).truncatedTo(ChronoUnit.MICROS);
-                out.writeString(DateTimeFormatter.ISO_OFFSET_DATE_TIME.format(time));
+            public void setupModule(SetupContext context) {
+                // Under its own name, it would make Jackson ignore a Jdk8Module that the program adds.
+                new Jdk8Module().setupModule(context);
+                super.setupModule(context);
             }
         };
+        Forms.addTo(module);
+        Sorting.addTo(module);
+        Strict.addTo(module, mapper);
+        Untyped.addTo(module);
+        mapper.registerModules(new JavaTimeModule(), module);
     }
 
     <T> Codec<T> codec(Type of) {
         var type = mapper.constructType(of);
-        // The members of a container get their type ids only if the writer knows the declared type.
-        var writer = type.isContainerType() ? mapper.writerFor(type) : mapper.writer();
+        // With writerFor, Jackson would write only what the declared class of each member has.
+        var declared = mapper.writer().forType(type);
+        // Members get their type ids only if the writer knows the declared type.
+        var other = type.isContainerType() || type.isReferenceType() ? declared : mapper.writer();
         var reader = mapper.readerFor(type);
         return new Codec<>(value -> {
+            var writer = value != null && type.hasRawClass(value.getClass()) ? declared : other;
             try {
-                return writer.writeValueAsBytes(value);
+                return write(writer, type, value);
             } catch (IOException error) {
-                throw QuorateException.invalid("cannot encode it: " + error.getMessage()).because(error);
+                throw QuorateException.invalid(reason(error)).because(error);
+            } catch (StackOverflowError error) {
+                throw QuorateException.invalid(ENDLESS);
             }
         }, (raw, in) -> {
             byte[] data = Codec.BYTES.read().apply(raw, in);
             try {
-                if (Arrays.equals(Arrays.copyOf(data, 2), UNREADABLE_TAG)) {
-                    throw new IOException("the stored bytes are no value");
-                }
-                return reader.readValue(data);
+                return read(reader, other, data);
             } catch (IOException | RuntimeException cause) {
                 var error = new UnreadableException(
                     "not a " + type.toCanonical() + ": " + cause.getMessage(), Retry.NEVER);
@@ -104,5 +79,32 @@ final class Values {
                 return null;
             }
         });
+    }
+
+    private byte[] write(ObjectWriter writer, JavaType type, Object value) throws IOException {
+        var out = new Sorting.Output(type, losses.check(value, type));
+        writer.writeValue(out, value);
+        return out.toByteArray();
+    }
+
+    private static <T> T read(ObjectReader reader, ObjectWriter writer, byte[] data) throws IOException {
+        if (Arrays.equals(Arrays.copyOf(data, 2), UNREADABLE_TAG)) {
+            throw new IOException("the stored bytes are no value");
+        }
+        var reading = new Reading(data);
+        T value = reader.withAttribute(Reading.class, reading).readValue(data);
+        reading.settle(writer, value);
+        return value;
+    }
+
+    private static String reason(IOException error) {
+        var text = error instanceof JsonProcessingException it ? it.getOriginalMessage() : error.getMessage();
+        if (!(error instanceof JsonMappingException mapping) || mapping.getPath().isEmpty()) {
+            return "cannot encode it: " + text;
+        }
+        if (mapping.getPath().size() > 2 * DEPTH_MAX) return ENDLESS;
+        return mapping.getPath().stream()
+            .map(it -> it.getFieldName() == null ? "[" + it.getIndex() + "]" : "." + it.getFieldName())
+            .collect(Collectors.joining("", "cannot encode value", ": " + text));
     }
 }

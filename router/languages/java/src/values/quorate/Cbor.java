@@ -1,0 +1,124 @@
+package quorate;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.ByteArrayOutputStream;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Comparator;
+import java.util.List;
+
+/** An item of well-formed CBOR, from {@code start} to {@code end}. A dict's parts are keys and values. */
+record Cbor(byte[] data, int start, int end, long number, List<Cbor> parts) {
+    static final int DATE_TAG = 0;
+    private static final int NEGATIVE = 1, BYTES = 2, TEXT = 3, LIST = 4, DICT = 5, TAG = 6, SIMPLE = 7;
+    private static final int HALF = 0xf9, SINGLE = 0xfa, DOUBLE = 0xfb, BREAK = 0xff, OPEN = 31;
+
+    static Cbor at(byte[] data, int start) {
+        int kind = (data[start] & 0xff) >> 5, size = data[start] & 31, end = start + 1;
+        long number = size < 24 ? size : 0;
+        for (int left = size < 24 || size == OPEN ? 0 : 1 << size - 24; left > 0; left--) {
+            number = number << 8 | data[end++] & 0xff;
+        }
+        if (size != OPEN && (kind == BYTES || kind == TEXT)) end += (int) number;
+        long count = kind == LIST ? number : kind == DICT ? 2 * number : kind == TAG ? 1 : 0;
+        var parts = new ArrayList<Cbor>();
+        while (size == OPEN ? data[end] != (byte) BREAK : parts.size() < count) {
+            parts.add(at(data, end));
+            end = parts.get(parts.size() - 1).end;
+        }
+        return new Cbor(data, start, size == OPEN ? end + 1 : end, number, parts);
+    }
+
+    /** Bytes that are the same for two values that differ only in their encoding, or in the order of keys. */
+    static byte[] normal(byte[] data) { return at(data, 0).stored(true); }
+
+    private int kind() { return (data[start] & 0xff) >> 5; }
+
+    /** The parts of a dict by their keys, or those of a list in the order of Python's sets. */
+    List<Cbor> sorted() {
+        record Ranked(byte[] rank, List<Cbor> parts) {}
+        int step = kind() == DICT ? 2 : 1;
+        var all = new ArrayList<Ranked>();
+        for (int at = 0; at + step <= parts.size(); at += step) {
+            all.add(new Ranked(parts.get(at).rank(), parts.subList(at, at + step)));
+        }
+        all.sort(Comparator.comparing(Ranked::rank, Arrays::compareUnsigned));
+        var sorted = new ArrayList<Cbor>(parts.size());
+        for (var one : all) sorted.addAll(one.parts);
+        return sorted;
+    }
+
+    /** Integers come first, then texts by code point, then all else by its stored bytes. */
+    private byte[] rank() {
+        var out = new ByteArrayOutputStream();
+        out.write(kind() <= NEGATIVE ? 0 : kind() == TEXT ? 1 : 2);
+        if (kind() <= NEGATIVE) fixed(out, (kind() == NEGATIVE ? ~number : number) ^ Long.MIN_VALUE, 8);
+        else out.writeBytes(kind() == TEXT ? content() : stored(false));
+        return out.toByteArray();
+    }
+
+    private byte[] content() {
+        if ((data[start] & 31) != OPEN) return Arrays.copyOfRange(data, end - (int) number, end);
+        var out = new ByteArrayOutputStream();
+        for (var part : parts) out.writeBytes(part.content());
+        return out.toByteArray();
+    }
+
+    /** The form that the service stores: definite lengths, the shortest numbers, and Python's dates. */
+    private byte[] stored(boolean sortsKeys) {
+        var out = new ByteArrayOutputStream();
+        int first = data[start] & 0xff;
+        if (kind() == BYTES || kind() == TEXT) {
+            string(out, kind(), content());
+        } else if (kind() == TAG && number == DATE_TAG) {
+            out.write(first);
+            String date = new String(parts.get(0).content(), UTF_8);
+            string(out, TEXT, date.replaceFirst("(\\.\\d+)", "$100000").replaceFirst("(\\.\\d{6})\\d+", "$1")
+                .getBytes(UTF_8));
+        } else if (first == SINGLE || first == DOUBLE) {
+            real(out, first == SINGLE ? Float.intBitsToFloat((int) number) : Double.longBitsToDouble(number));
+        } else if (kind() == SIMPLE) {
+            out.write(data, start, end - start);
+        } else {
+            head(out, kind(), kind() == LIST ? parts.size() : kind() == DICT ? parts.size() / 2 : number);
+            var ordered = sortsKeys && kind() == DICT ? sorted() : parts;
+            for (var part : ordered) out.writeBytes(part.stored(sortsKeys));
+        }
+        return out.toByteArray();
+    }
+
+    private static void real(ByteArrayOutputStream out, double real) {
+        int exponent = Math.max(Math.getExponent(real), -14);
+        double digits = Math.scalb(Math.abs(real), 10 - exponent);
+        long sign = Double.doubleToLongBits(real) >>> 63 << 15;
+        if (!Double.isFinite(real)) {
+            out.write(HALF);
+            fixed(out, sign | (Double.isNaN(real) ? 0x7e00 : 0x7c00), 2);
+        } else if (exponent <= 15 && digits == Math.rint(digits)) {
+            out.write(HALF);
+            fixed(out, sign | (exponent + 14 << 10) + (int) digits, 2);
+        } else if ((float) real == real) {
+            out.write(SINGLE);
+            fixed(out, Float.floatToIntBits((float) real), 4);
+        } else {
+            out.write(DOUBLE);
+            fixed(out, Double.doubleToLongBits(real), 8);
+        }
+    }
+
+    private static void string(ByteArrayOutputStream out, int kind, byte[] content) {
+        head(out, kind, content.length);
+        out.writeBytes(content);
+    }
+
+    private static void head(ByteArrayOutputStream out, int kind, long number) {
+        int size = number >>> 32 != 0 ? 8 : number > 0xffff ? 4 : number > 0xff ? 2 : number >= 24 ? 1 : 0;
+        out.write(kind << 5 | (size == 0 ? (int) number : 24 + Integer.numberOfTrailingZeros(size)));
+        fixed(out, number, size);
+    }
+
+    private static void fixed(ByteArrayOutputStream out, long number, int size) {
+        for (int bit = 8 * size - 8; bit >= 0; bit -= 8) out.write((int) (number >> bit));
+    }
+}

@@ -1,0 +1,185 @@
+package quorate;
+
+import com.fasterxml.jackson.annotation.JsonPropertyOrder;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import com.fasterxml.jackson.core.JsonGenerator;
+import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.BeanProperty;
+import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.JsonMappingException;
+import com.fasterxml.jackson.databind.JsonSerializer;
+import com.fasterxml.jackson.databind.SerializationConfig;
+import com.fasterxml.jackson.databind.SerializationFeature;
+import com.fasterxml.jackson.databind.SerializerProvider;
+import com.fasterxml.jackson.databind.annotation.JsonDeserialize;
+import com.fasterxml.jackson.databind.jsontype.TypeSerializer;
+import com.fasterxml.jackson.databind.module.SimpleModule;
+import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
+import com.fasterxml.jackson.databind.ser.ContainerSerializer;
+import com.fasterxml.jackson.databind.ser.ContextualSerializer;
+import com.fasterxml.jackson.databind.ser.std.StaticListSerializerBase;
+import com.fasterxml.jackson.databind.type.CollectionType;
+import com.fasterxml.jackson.databind.type.MapType;
+import com.fasterxml.jackson.databind.type.TypeFactory;
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.util.EnumMap;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.Spliterator;
+
+/**
+ * Sorts sets and maps, so that equal ones have equal bytes. Two kinds keep their order, since it comes back:
+ * a set that is declared as a LinkedHashSet, and a map that has an order. Jackson writes the members first,
+ * because Python sorts by the stored form.
+ */
+final class Sorting extends ContainerSerializer<Object> implements ContextualSerializer {
+    private final JsonSerializer<Object> usual;
+    private final boolean isDeclaredOrder;
+
+    @SuppressWarnings("unchecked")
+    private Sorting(JsonSerializer<?> usual, boolean isDeclaredOrder) {
+        super(usual.handledType(), false);
+        this.usual = (JsonSerializer<Object>) usual;
+        this.isDeclaredOrder = isDeclaredOrder;
+    }
+
+    /** Takes the bytes of one value. */
+    static final class Output extends ByteArrayOutputStream {
+        private final JavaType type;
+        /** An object with @JsonIdentityInfo must stay before the references to it. */
+        private final boolean hasReferences;
+
+        Output(JavaType type, boolean hasReferences) {
+            this.type = type;
+            this.hasReferences = hasReferences;
+        }
+
+        private void sort(int start, boolean isWrapped) {
+            var whole = Cbor.at(buf, start);
+            var item = isWrapped ? whole.parts().get(1) : whole;
+            if (item.parts().isEmpty()) return;
+            var sorted = new ByteArrayOutputStream(count - start);
+            for (var part : item.sorted()) sorted.write(buf, part.start(), part.end() - part.start());
+            System.arraycopy(sorted.toByteArray(), 0, buf, item.parts().get(0).start(), sorted.size());
+        }
+    }
+
+    static void addTo(SimpleModule module) {
+        module.setSerializerModifier(new BeanSerializerModifier() {
+            @Override
+            public JsonSerializer<?> modifyCollectionSerializer(
+                SerializationConfig config, CollectionType type, BeanDescription bean, JsonSerializer<?> it) {
+                return type.isTypeOrSubTypeOf(List.class) ? it : around(it, false);
+            }
+
+            @Override
+            public JsonSerializer<?> modifyMapSerializer(
+                SerializationConfig config, MapType type, BeanDescription bean, JsonSerializer<?> it) {
+                boolean isSorted = config.isEnabled(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS);
+                return isSorted ? it : around(it, false);
+            }
+        });
+    }
+
+    /** Whether it is one of Jackson's writers of arrays, collections and maps, and not the program's own. */
+    static boolean writesMembers(Object writer) {
+        return writer instanceof ContainerSerializer || writer instanceof StaticListSerializerBase;
+    }
+
+    private static JsonSerializer<?> around(JsonSerializer<?> usual, boolean isDeclaredOrder) {
+        return writesMembers(usual) ? new Sorting(usual, isDeclaredOrder) : usual;
+    }
+
+    private static boolean hasOrder(Class<?> type) {
+        return LinkedHashSet.class.isAssignableFrom(type) || type.getName().equals("java.util.SequencedSet");
+    }
+
+    private static boolean namesOrder(JavaType type) {
+        return hasOrder(type.getRawClass()) || type.isArrayType() && namesOrder(type.getContentType())
+            || type.getBindings().getTypeParameters().stream().anyMatch(Sorting::namesOrder);
+    }
+
+    @Override
+    public JsonSerializer<?> createContextual(SerializerProvider all, BeanProperty field)
+        throws JsonMappingException {
+        var fitted = all.handleSecondaryContextualization(usual, field);
+        if (field == null || field.getType() == null) return around(fitted, false);
+        var keys = field.getAnnotation(JsonPropertyOrder.class);
+        if (keys != null && keys.alphabetic() && field.getType().isMapLikeType()) return fitted;
+        var read = field.getAnnotation(JsonDeserialize.class);
+        boolean isReadInOrder = read != null && (hasOrder(read.as()) || hasOrder(read.contentAs()));
+        return around(fitted, isReadInOrder || namesOrder(field.getType()));
+    }
+
+    /** Returns the output if the value is to be sorted in it, or else null. */
+    private Output sorter(Object value, JsonGenerator out) throws IOException {
+        if (!(out.getOutputTarget() instanceof Output output) || output.hasReferences) return null;
+        if (value instanceof Set<?> set && set.size() > 1) {
+            if ((isDeclaredOrder || namesOrder(output.type)) && isLinked(set)) return null;
+        } else if (value instanceof Map<?, ?> map && map.size() > 1) {
+            // The maps of other libraries may have an order and not say so.
+            var entries = map.entrySet();
+            if (!Losses.isOfJava(entries.getClass())) return null;
+            if (map instanceof EnumMap || isLinked(entries)) return null;
+        } else {
+            return null;
+        }
+        out.flush();
+        return output;
+    }
+
+    private static boolean isLinked(Set<?> set) {
+        return set.spliterator().hasCharacteristics(Spliterator.ORDERED);
+    }
+
+    @Override
+    public void serialize(Object value, JsonGenerator out, SerializerProvider all) throws IOException {
+        var output = sorter(value, out);
+        int start = output == null ? 0 : output.size();
+        usual.serialize(value, out, all);
+        if (output == null) return;
+        out.flush();
+        output.sort(start, false);
+    }
+
+    @Override
+    public void serializeWithType(Object value, JsonGenerator out, SerializerProvider all, TypeSerializer ids)
+        throws IOException {
+        var place = ids.getTypeInclusion();
+        boolean isWrapped = place == JsonTypeInfo.As.WRAPPER_ARRAY || place == JsonTypeInfo.As.WRAPPER_OBJECT
+            || place == JsonTypeInfo.As.PROPERTY && value instanceof Set;
+        var output = isWrapped ? sorter(value, out) : null;
+        int start = output == null ? 0 : output.size();
+        usual.serializeWithType(value, out, all, ids);
+        if (output == null) return;
+        out.flush();
+        output.sort(start, true);
+    }
+
+    @Override
+    public boolean isEmpty(SerializerProvider all, Object value) { return usual.isEmpty(all, value); }
+
+    @Override
+    public JavaType getContentType() {
+        return usual instanceof ContainerSerializer<?> it ? it.getContentType() : TypeFactory.unknownType();
+    }
+
+    @Override
+    public JsonSerializer<?> getContentSerializer() {
+        return usual instanceof ContainerSerializer<?> it ? it.getContentSerializer() : null;
+    }
+
+    @Override
+    public boolean hasSingleElement(Object value) {
+        return usual instanceof ContainerSerializer<Object> it && it.hasSingleElement(value);
+    }
+
+    @Override
+    protected ContainerSerializer<?> _withValueTypeSerializer(TypeSerializer ids) {
+        if (!(usual instanceof ContainerSerializer<?> it)) return this;
+        return new Sorting(it.withValueTypeSerializer(ids), isDeclaredOrder);
+    }
+}

@@ -1,0 +1,304 @@
+import com.fasterxml.jackson.annotation.*;
+import com.fasterxml.jackson.core.type.TypeReference;
+import com.fasterxml.jackson.databind.*;
+import com.fasterxml.jackson.databind.annotation.JsonSerialize;
+import com.fasterxml.jackson.databind.cfg.*;
+import com.fasterxml.jackson.databind.module.SimpleModule;
+import com.fasterxml.jackson.databind.ser.std.ToStringSerializer;
+import com.fasterxml.jackson.databind.type.LogicalType;
+import java.math.*;
+import java.time.*;
+import java.util.*;
+import java.util.concurrent.atomic.*;
+import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Consumer;
+import quorate.*;
+
+/** What is refused in writing and in reading, and what must not be. */
+public class ValueRules {
+    enum Color { RED, GREEN }
+    enum Code { @JsonProperty("1") ONE, @JsonProperty("0") ZERO }
+    @JsonFormat(shape = JsonFormat.Shape.NUMBER)
+    enum Indexed { FIRST, SECOND }
+    record Box<T>(T content) {}
+    record Counts(int small, long large, Optional<String> note) {}
+    interface Place {}
+    record Point(int x, int y) implements Place {}
+
+    record Annotated(@JsonFormat(shape = JsonFormat.Shape.STRING) long text,
+        @JsonSerialize(using = ToStringSerializer.class) Long id,
+        @JsonFormat(shape = JsonFormat.Shape.NUMBER) boolean flag,
+        @JsonFormat(shape = JsonFormat.Shape.STRING) BigInteger huge,
+        @JsonFormat(shape = JsonFormat.Shape.NUMBER_INT, pattern = "MINUTES",
+            without = JsonFormat.Feature.WRITE_DATE_TIMESTAMPS_AS_NANOSECONDS) Duration pause,
+        @JsonFormat(pattern = "yyyy-MM-dd HH:mm") Date date, @JsonFormat(pattern = "yyyyMMdd") LocalDate day,
+        Indexed index, Code code) {}
+
+    @JsonTypeInfo(use = JsonTypeInfo.Id.NAME, property = "kind")
+    @JsonSubTypes(@JsonSubTypes.Type(value = Dog.class, name = "dog"))
+    interface Animal {}
+    record Dog(Object born, Set<String> tricks) implements Animal {}
+    record Tagged(@JsonTypeInfo(use = JsonTypeInfo.Id.CLASS) Set<Object> members,
+        @JsonTypeInfo(use = JsonTypeInfo.Id.CLASS) Object set,
+        @JsonInclude(JsonInclude.Include.NON_EMPTY) Map<String, Long> none) {}
+
+    static class Base { public String name = "a"; }
+    static class Derived extends Base { public int extra = 1; }
+    static class Secretive extends Base { private int pin; }
+    static class Tags extends ArrayList<String> { String owner; }
+    static class Closed { private final int pin = 7; }
+    static class Loop { public List<Loop> next = new ArrayList<>(); }
+
+    @JsonIdentityInfo(generator = ObjectIdGenerators.IntSequenceGenerator.class)
+    static class Friend { public Set<Friend> friends = new HashSet<>(); }
+
+    static class Parent { @JsonIgnoreProperties("parent") public List<Child> children = new ArrayList<>(); }
+    static class Child extends Base { public Parent parent; }
+
+    @JsonIgnoreProperties("listed")
+    static class Bean {
+        private final Object monitor = new Object();
+        private final ReentrantLock lock = new ReentrantLock();
+        private boolean isActive;
+        private Instant mSeen;
+        private int hash, listed, viaGetter;
+        private transient int passing;
+        @JsonIgnore private int ignored;
+
+        public boolean isActive() { return isActive; }
+        public void setActive(boolean active) { isActive = active; }
+        public Instant getLastSeen() { return mSeen; }
+        public void setLastSeen(Instant seen) { mSeen = seen; }
+        @JsonIgnore public int getViaGetter() { return viaGetter; }
+        @Override public int hashCode() { return hash = 7; }
+    }
+
+    static class ForOthers {
+        private final long cents;
+
+        ForOthers(long cents, String unused) { this.cents = cents; }
+        public String getAmount() { return cents + " cents"; }
+    }
+
+    static final OffsetDateTime DATE = OffsetDateTime.parse("2030-01-02T03:04:05.12+02:00");
+    static Quorate client;
+
+    static <T> TypeReference<T> type(Class<T> type) {
+        return new TypeReference<>() {
+            @Override
+            public java.lang.reflect.Type getType() { return type; }
+        };
+    }
+
+    static <T> T read(Object stored, TypeReference<T> type) {
+        client.value("v", Object.class).set(stored);
+        return client.value("v", type).get().orElse(null);
+    }
+
+    static <T> T back(T value, TypeReference<T> type) {
+        client.value("v", type).set(value);
+        return client.value("v", type).get().orElse(null);
+    }
+
+    static void reads(Object stored, Object wanted) {
+        var read = read(stored, type(wanted.getClass()));
+        assert Objects.deepEquals(read, wanted) : stored + " is read as " + read;
+    }
+
+    static <T> void keeps(T value, TypeReference<T> type) {
+        var back = back(value, type);
+        assert Objects.deepEquals(back, value) : value + " comes back as " + back;
+    }
+
+    @SuppressWarnings("unchecked")
+    static void keeps(Object... values) {
+        for (var value : values) keeps(value, type((Class<Object>) value.getClass()));
+    }
+
+    static void unreadable(Object stored, Class<?>... types) {
+        for (var type : types) unreadable(stored, type(type));
+    }
+
+    static void unreadable(Object stored, TypeReference<?> type) {
+        try {
+            throw new AssertionError(stored + " is read as " + read(stored, type) + ", a " + type.getType());
+        } catch (UnreadableException error) {
+            assert error.raw().length > 0;
+        }
+    }
+
+    static <T> void refuses(T value, TypeReference<T> type, String words) {
+        try {
+            throw new AssertionError("not refused: " + words + ", but read as " + back(value, type));
+        } catch (InvalidArgumentException error) {
+            assert error.getMessage().contains(words) && error.getMessage().length() < 400 : error;
+        }
+    }
+
+    static void with(Consumer<ObjectMapper> settings, Runnable checks) {
+        try (var opened = client = Quorate.builder().namespace("rules").jackson(settings).connect()) {
+            checks.run();
+        }
+    }
+
+    public static void main(String[] arguments) {
+        with(mapper -> {}, () -> {
+            coercions();
+            otherForms();
+            types();
+            orders();
+            losses();
+            ordinaryClasses();
+        });
+        settings();
+    }
+
+    static void coercions() {
+        unreadable(1, Boolean.class, boolean.class, String.class, Color.class, Instant.class, Date.class,
+            LocalDate.class, Character.class, AtomicBoolean.class, UUID.class, Locale.class);
+        unreadable("1", Long.class, int.class, Double.class, Number.class, BigInteger.class, Color.class,
+            Instant.class, Date.class, OptionalInt.class, AtomicLong.class, Indexed.class);
+        unreadable("", Long.class, Boolean.class, Character.class, UUID.class, Instant.class, Color.class,
+            BigDecimal.class, Duration.class, OptionalLong.class, byte[].class, int[].class);
+        unreadable("true", Boolean.class, byte[].class);
+        unreadable(true, String.class, Long.class, Double.class);
+        unreadable(1.5, Long.class, String.class, BigInteger.class, Duration.class, Instant.class);
+        unreadable(new byte[] {1}, String.class);
+        unreadable(200, Byte.class);
+        unreadable(1L << 31, Integer.class, Short.class, OptionalInt.class, AtomicInteger.class);
+        unreadable((1L << 53) + 1, Double.class, Float.class);
+        unreadable(1e300, Float.class);
+        unreadable(List.of(1), boolean[].class, String[].class);
+        unreadable(List.of("1"), int[].class, double[].class, Long[].class);
+        unreadable(Arrays.asList(1, null), long[].class);
+        unreadable(List.of("a", 1), new TypeReference<List<String>>() {});
+        unreadable(Map.of("a", "1"), new TypeReference<Map<String, Long>>() {});
+        unreadable(Map.of("small", "1", "large", 1), Counts.class);
+        unreadable(Collections.singletonMap("small", null), Counts.class);
+        unreadable(Map.of("born", 0, "kind", "dog", "tricks", List.of(1)), Animal.class);
+    }
+
+    /** Those of the first clients, and of other languages. */
+    static void otherForms() {
+        reads(Map.of("small", 1, "unknown", 2), new Counts(1, 0, Optional.empty()));
+        reads(5, 5.0);
+        reads(5, new BigDecimal(5));
+        reads(19.95, new BigDecimal("19.95"));
+        reads(0.1, 0.1f);
+        reads("PT-1M-30S", Duration.ofSeconds(-90));
+        reads(1_500_000_000, Duration.ofMillis(1500));
+        reads(new byte[16], new UUID(0, 0));
+        reads(DATE.toString(), DATE.toInstant());
+        reads("2030-01-02T01:04:05.120+00:00", Date.from(DATE.toInstant()));
+        assert read(List.of("b", "a"), new TypeReference<Set<String>>() {}).equals(Set.of("a", "b"));
+    }
+
+    static void types() {
+        var date = Date.from(DATE.toInstant());
+        keeps('x', 0.1f, Double.NaN, (byte) -1, new int[] {1}, new float[] {0.1f}, new char[] {'a'},
+            new boolean[] {true}, Year.of(2030), YearMonth.of(2030, 1), Period.ofDays(-1), Locale.GERMANY,
+            java.net.URI.create(""), Currency.getInstance("EUR"), ZoneOffset.ofHours(1),
+            new java.sql.Date(date.getTime()), new java.sql.Time(1000), OptionalInt.of(1),
+            Duration.ofMillis(-60_500));
+        keeps(new Annotated(1, 2L, true, BigInteger.TEN.pow(30), Duration.ofMinutes(3), date,
+            DATE.toLocalDate(), Indexed.SECOND, Code.ONE));
+        var dog = new Dog(DATE, Set.of("sit", "beg"));
+        keeps(Optional.of(dog), new TypeReference<Optional<Animal>>() {});
+        keeps(Optional.empty(), new TypeReference<Optional<String>>() {});
+        keeps(new Box<Animal>(dog), new TypeReference<Box<Animal>>() {});
+        keeps(Set.of(dog, new Dog(1L, Set.of())), new TypeReference<Set<Animal>>() {});
+        keeps(new Tagged(Set.of(1, 2L, new Point(1, 2)), new HashSet<>(Set.of("b", "a")), null));
+        keeps(List.of(5L, 1.5, Map.of("a", DATE), DATE.toString()), type(Object.class));
+        keeps(List.of(5L, 1.5), new TypeReference<List<Number>>() {});
+        keeps(new ObjectMapper().createObjectNode().put("a", 1.5).put("b", 1));
+        assert read(Map.of("born", DATE, "kind", "dog", "tricks", dog.tricks), type(Animal.class))
+            .equals(dog);
+        assert back(new AtomicLong(1L << 40), type(AtomicLong.class)).get() == 1L << 40;
+        assert back(DATE.atZoneSameInstant(ZoneId.of("Asia/Tokyo")), type(ZonedDateTime.class))
+            .equals(DATE.atZoneSameInstant(ZoneOffset.ofHours(9)));
+        assert back(GregorianCalendar.from(DATE.toZonedDateTime()), type(Calendar.class))
+            .getTime().equals(date);
+    }
+
+    static void orders() {
+        var linked = new LinkedHashSet<>(List.of("b", "c", "a"));
+        var map = new LinkedHashMap<String, Object>();
+        linked.forEach(it -> map.put(it, 1L));
+        var any = type(Object.class);
+        for (var set : List.of(linked, map.keySet(), new TreeSet<>(linked).descendingSet())) {
+            assert read(List.of(new Box<>(set)), any).toString().equals("[{content=[a, b, c]}]");
+        }
+        assert read(EnumSet.allOf(Color.class), any).equals(List.of("GREEN", "RED"));
+        assert read(Map.of(10, 1, 9, 1, 100, 1), any).toString().equals("{10=1, 100=1, 9=1}");
+        assert read(Collections.unmodifiableMap(map), any).toString().equals("{b=1, c=1, a=1}");
+        assert back(linked, new TypeReference<LinkedHashSet<String>>() {}).toString().equals("[b, c, a]");
+    }
+
+    static void losses() {
+        var any = type(Object.class);
+        var secretive = new Secretive();
+        back(secretive, type(Secretive.class));
+        secretive.pin = 1234;
+        refuses(secretive, type(Secretive.class), "value.pin");
+        refuses(Map.of("k", List.of(new Box<>(Optional.of(secretive)))), any, "value.k[0].content.pin");
+        refuses(new Closed(), any, "value.pin");
+        refuses(new Derived(), type(Base.class), "value.extra");
+        refuses(new Box<Base>(new Derived()), new TypeReference<Box<Base>>() {}, "value.content.extra");
+        refuses(List.of(new Derived()), new TypeReference<List<Base>>() {}, "@JsonTypeInfo");
+        var tags = new Tags();
+        tags.owner = "ann";
+        refuses(tags, type(Tags.class), "value.owner");
+        refuses(BitSet.valueOf(new long[] {5}), any, "BitSet");
+        refuses(new Box<>(BigInteger.TWO.pow(63)), any, "value.content: a BigInteger");
+        refuses(Map.of(new Point(1, 2), 1), any, "a key of the class Point");
+        refuses(Map.of(1, "a", "1", "b"), any, "key");
+        refuses(List.of("a\ud800"), any, "surrogate");
+        refuses(Map.of("\udc00", 1), any, "surrogate");
+        var loop = new Loop();
+        loop.next.add(loop);
+        refuses(loop, any, "contains itself");
+        var list = new ArrayList<Object>();
+        list.add(list);
+        refuses(list, any, "contains itself");
+    }
+
+    static void ordinaryClasses() {
+        var bean = new Bean();
+        bean.setActive(true);
+        bean.setLastSeen(DATE.toInstant().plusNanos(1));
+        bean.listed = bean.viaGetter = bean.passing = bean.ignored = bean.hashCode();
+        assert back(bean, type(Bean.class)).getLastSeen().equals(DATE.toInstant());
+        assert back(new Base() {{ name = "b"; }}, type(Base.class)).name.equals("b");
+        assert read(new Derived(), type(Derived.class)).extra == 1;
+        assert read(new ForOthers(5, ""), type(Object.class)).equals(Map.of("amount", "5 cents"));
+        unreadable(new ForOthers(5, ""), ForOthers.class);
+        assert back(new IllegalStateException("x"), type(Exception.class)).getMessage().equals("x");
+        client.value("v", new TypeReference<List<Place>>() {}).set(List.of(new Point(1, 2)));
+        assert client.value("v", Point[].class).get().get()[0].equals(new Point(1, 2));
+        var friend = new Friend();
+        friend.friends.addAll(List.of(friend, new Friend()));
+        var back = back(friend, type(Friend.class));
+        assert back.friends.size() == 2 && back.friends.contains(back);
+        var child = new Child();
+        (child.parent = new Parent()).children.add(child);
+        assert back(child.parent, type(Parent.class)).children.size() == 1;
+    }
+
+    static void settings() {
+        with(mapper -> mapper.enable(SerializationFeature.WRITE_ENUMS_USING_INDEX)
+            .enable(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS)
+            .disable(SerializationFeature.WRITE_DATE_TIMESTAMPS_AS_NANOSECONDS)
+            .disable(DeserializationFeature.READ_DATE_TIMESTAMPS_AS_NANOSECONDS)
+            .disable(DeserializationFeature.FAIL_ON_NULL_FOR_PRIMITIVES)
+            .setVisibility(PropertyAccessor.FIELD, JsonAutoDetect.Visibility.ANY)
+            .registerModule(new SimpleModule().addSerializer(Long.class, ToStringSerializer.instance)
+                .addSerializer(BigInteger.class, ToStringSerializer.instance))
+            .coercionConfigFor(LogicalType.Boolean)
+            .setCoercion(CoercionInputShape.Integer, CoercionAction.TryConvert), () -> {
+                keeps(Color.GREEN, 5L, Duration.ofMillis(-5), BigInteger.TEN, BigInteger.TEN.pow(30));
+                reads(1, true);
+                reads(Collections.singletonMap("x", null), new Point(0, 0));
+                assert read(new Closed(), type(Object.class)).equals(Map.of("pin", 7L));
+            });
+    }
+}
