@@ -16,7 +16,7 @@ from quorate.router.languages.schema import camel, load
 from tests.helpers.devprocess import COMMAND, ROOT, Dev, environment, free_port
 from tests.helpers.waiting import GUARD_S
 from tests.languages.jvm import java, maven, needs_java
-from tests.languages.revoking import revoking
+from tests.languages.revoking import REASONS, revoking
 
 pytestmark = [pytest.mark.cluster, needs_java]
 long = pytest.mark.long("languages")
@@ -120,9 +120,9 @@ def test_a_proxy_on_a_unix_socket_needs_its_secret(start, node, tmp_path_factory
 
 
 @long
-def test_only_a_revoked_node_is_refused(start, tmp_path, capfd):
+def test_only_a_revoked_node_and_a_forged_list_are_refused(start, tmp_path, capfd):
     with revoking(tmp_path / "tls") as urls:
-        for code, url in enumerate(urls):
-            with start("connects", url=url, code=code) as process:
+        for url, reason in zip(urls, ("", *REASONS), strict=True):
+            with start("connects", url=url, code=int(bool(reason))) as process:
                 process.wait()
-    assert "the node's certificate was revoked" in capfd.readouterr().err
+            assert reason in capfd.readouterr().err

@@ -93,7 +93,7 @@ def test_a_value_is_found_in_the_form_in_which_another_program_stored_it(cluster
 def nginx(cluster, folder, change=str):
     """Runs the manual's configuration, and yields its address."""
     (text,) = re.findall(r"```nginx\n(.*?)```", (ROOT / "docs/languages.md").read_text(), re.DOTALL)
-    address = f"127.0.0.1:{free_port()}"
+    address = f"127.0.0.1:{free_port(1)}"
     text = change(text).replace("listen 7600", f"listen {address}")
     for number, node in enumerate(cluster.nodes, 1):
         text = text.replace(f"n{number}:7600", node.grpc_address)

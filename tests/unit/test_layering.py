@@ -278,7 +278,6 @@ def test_no_folder_has_too_many_loose_files() -> None:
         for path in (ROOT / folder).rglob("*")
         if path.is_file() and path.name != "__init__.py" and BUILT.isdisjoint(path.relative_to(ROOT).parts)
     )
-    del files[ROOT / "router/languages/java/src/main/java/quorate"]  # Subpackages would be public.
     assert {folder: count for folder, count in files.items() if count > LOOSE_FILES_MAX} == {}
 
 

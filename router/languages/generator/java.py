@@ -320,10 +320,11 @@ class _Writer:
         name, variables = _name(service.opener), self.variables(service.name)
         new = "".join(one for one in variables if one not in self.variables(service.parent))
         chain = "".join(f"\n    {self.argument(one, is_inherited=one.name in inherited)}" for one in fields)
+        by_bytes = str(service.name in rules.BY_BYTES).lower()
         for token, getter in (("Class", ""), ("TypeReference", ".getType()"))[: 1 + ("V" in new)]:
             tokens = {
-                "K": ("Class<K> keyType", "keyType"),
-                "V": (f"{token}<V> valueType", f"valueType{getter}"),
+                "K": ("Class<K> keyType", "keyType, true"),
+                "V": (f"{token}<V> valueType", f"valueType{getter}, {by_bytes}"),
             }
             listed = _join((*parameters, *(tokens[one][0] for one in new), "Option... options"))
             yield doc + _block(

@@ -56,6 +56,7 @@
             <goals><goal>add-source</goal></goals>
             <configuration>
               <sources>
+                <source>src/threads</source>
                 <source>src/values</source>
                 <source>src/generated/client</source>
                 <source>src/generated/errors-a-o</source>

@@ -27,10 +27,14 @@ import java.time.format.DateTimeFormatter;
 import java.time.temporal.ChronoUnit;
 import java.util.Date;
 import java.util.UUID;
+import java.util.function.BiFunction;
 import java.util.function.Function;
 
 /** Writes the types whose form in values.json is not Jackson's own. */
 final class Forms {
+    /** With this attribute, a writer keeps Java's own text of a negative duration. */
+    static final Object FIRST = new Object();
+
     private Forms() {}
 
     static void addTo(SimpleModule module) {
@@ -42,7 +46,7 @@ final class Forms {
             .addSerializer(BigDecimal.class, ToStringSerializer.instance)
             .addSerializer(BigInteger.class, new BigIntegers())
             .addSerializer(new Durations(DurationSerializer.INSTANCE, JsonFormat.Shape.ANY))
-            .addKeySerializer(Number.class, key(Number::toString))
+            .addKeySerializer(Number.class, key((Number it, SerializerProvider all) -> it.toString()))
             .addKeySerializer(Duration.class, key(Forms::text));
     }
 
@@ -54,8 +58,9 @@ final class Forms {
     }
 
     /** Java's own text has a sign in each part, as in PT-1M-30S, which Python cannot read. */
-    private static String text(Duration duration) {
-        return duration.isNegative() ? "-" + duration.toString().replace("-", "") : duration.toString();
+    private static String text(Duration duration, SerializerProvider all) {
+        boolean keeps = !duration.isNegative() || all.getAttribute(FIRST) != null;
+        return keeps ? duration.toString() : "-" + duration.toString().replace("-", "");
     }
 
     private static <T> JsonSerializer<T> date(Class<T> type, Function<T, OffsetDateTime> convert) {
@@ -69,11 +74,11 @@ final class Forms {
         };
     }
 
-    private static <T> JsonSerializer<T> key(Function<T, String> convert) {
+    private static <T> JsonSerializer<T> key(BiFunction<T, SerializerProvider, String> convert) {
         return new JsonSerializer<>() {
             @Override
             public void serialize(T key, JsonGenerator out, SerializerProvider all) throws IOException {
-                out.writeFieldName(convert.apply(key));
+                out.writeFieldName(convert.apply(key, all));
             }
         };
     }
@@ -113,7 +118,7 @@ final class Forms {
         public void serialize(Duration value, JsonGenerator out, SerializerProvider all) throws IOException {
             boolean isText = shape == JsonFormat.Shape.STRING || shape == JsonFormat.Shape.ANY
                 && !all.isEnabled(SerializationFeature.WRITE_DURATIONS_AS_TIMESTAMPS);
-            if (isText) out.writeString(text(value));
+            if (isText) out.writeString(text(value, all));
             else usual.serialize(value, out, all);
         }
     }

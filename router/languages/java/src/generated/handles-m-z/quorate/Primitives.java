@@ -78,8 +78,8 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedMap<K, V> map(String name, Class<K> keyType, Class<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "map", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -132,8 +132,8 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedMap<K, V> map(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "map", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -212,7 +212,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedValue<V> value(String name, Class<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "value", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -246,7 +246,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedValue<V> value(String name, TypeReference<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "value", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -283,7 +283,7 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K> DistributedSet<K> set(String name, Class<K> keyType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
+        Codec<K> k = target.link().values.codec(keyType, true);
         var opened = new Request(target, "set", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -320,7 +320,7 @@ public class Primitives {
      * <code>capacity</code> (Long), <code>read</code> (ReadLevel)
      */
     public <V> DistributedQueue<V> queue(String name, Class<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "queue", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -356,7 +356,7 @@ public class Primitives {
      * <code>capacity</code> (Long), <code>read</code> (ReadLevel)
      */
     public <V> DistributedQueue<V> queue(String name, TypeReference<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "queue", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -381,7 +381,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedElection<V> election(String name, Class<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "election", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -405,7 +405,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedElection<V> election(String name, TypeReference<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "election", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -429,7 +429,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedList<V> list(String name, Class<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "list", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -453,7 +453,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedList<V> list(String name, TypeReference<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "list", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -493,7 +493,7 @@ public class Primitives {
      * <code>attempts</code> (Long), <code>read</code> (ReadLevel)
      */
     public <V> DistributedWorkQueue<V> workQueue(String name, Class<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "workQueue", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -534,7 +534,7 @@ public class Primitives {
      * <code>attempts</code> (Long), <code>read</code> (ReadLevel)
      */
     public <V> DistributedWorkQueue<V> workQueue(String name, TypeReference<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "workQueue", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -614,7 +614,7 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K> DistributedCounterMap<K> counterMap(String name, Class<K> keyType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
+        Codec<K> k = target.link().values.codec(keyType, true);
         var opened = new Request(target, "counterMap", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -649,8 +649,8 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedMultimap<K, V> multimap(String name, Class<K> keyType, Class<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType, true);
         var opened = new Request(target, "multimap", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -685,8 +685,8 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedMultimap<K, V> multimap(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType.getType(), true);
         var opened = new Request(target, "multimap", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -711,8 +711,8 @@ public class Primitives {
      * (ReadLevel)
      */
     public <K, V> DistributedGroup<K, V> group(String name, Class<K> keyType, Class<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "group", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -735,8 +735,8 @@ public class Primitives {
      * (ReadLevel)
      */
     public <K, V> DistributedGroup<K, V> group(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "group", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -761,8 +761,8 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedSortedMap<K, V> sortedMap(String name, Class<K> keyType, Class<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "sortedMap", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -789,8 +789,8 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedSortedMap<K, V> sortedMap(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "sortedMap", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -814,7 +814,7 @@ public class Primitives {
      * <code>partitions</code> (Long), <code>pinned</code> (Boolean), <code>read</code> (ReadLevel)
      */
     public <K> DistributedSortedSet<K> sortedSet(String name, Class<K> keyType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
+        Codec<K> k = target.link().values.codec(keyType, true);
         var opened = new Request(target, "sortedSet", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -917,7 +917,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedLog<V> log(String name, Class<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "log", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -947,7 +947,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedLog<V> log(String name, TypeReference<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "log", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -974,8 +974,8 @@ public class Primitives {
      * (String), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedMachine<K, V> machine(String name, Class<K> keyType, Class<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "machine", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -1003,8 +1003,8 @@ public class Primitives {
      * (String), <code>read</code> (ReadLevel)
      */
     public <K, V> DistributedMachine<K, V> machine(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "machine", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -1037,7 +1037,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedTree<V> tree(String name, Class<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "tree", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -1069,7 +1069,7 @@ public class Primitives {
      * (ReadLevel)
      */
     public <V> DistributedTree<V> tree(String name, TypeReference<V> valueType, Option... options) {
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "tree", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -1104,8 +1104,8 @@ public class Primitives {
      * (ReadLevel)
      */
     public <K, V> DistributedKv<K, V> kv(String name, Class<K> keyType, Class<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType);
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType, false);
         var opened = new Request(target, "kv", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")
@@ -1140,8 +1140,8 @@ public class Primitives {
      * (ReadLevel)
      */
     public <K, V> DistributedKv<K, V> kv(String name, Class<K> keyType, TypeReference<V> valueType, Option... options) {
-        Codec<K> k = target.link().values.codec(keyType);
-        Codec<V> v = target.link().values.codec(valueType.getType());
+        Codec<K> k = target.link().values.codec(keyType, true);
+        Codec<V> v = target.link().values.codec(valueType.getType(), false);
         var opened = new Request(target, "kv", null, options)
             .put(2, Codec.STR, name, "name")
             .option(3, Codec.STR, "namespace")

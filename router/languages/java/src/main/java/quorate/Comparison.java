@@ -77,7 +77,7 @@ record Comparison(
             T value = new Fields().decode(in -> codec.read().apply(data, in));
             boolean isPlain = value == null || value instanceof String || value instanceof Long
                 || value instanceof Integer || value instanceof Boolean || value instanceof byte[];
-            return isPlain ? null : (byte[]) codec.write().apply(value);
+            return isPlain ? null : Cbor.normal((byte[]) codec.write().apply(value));
         } catch (UnreadableException | InvalidArgumentException other) {
             return null;
         }

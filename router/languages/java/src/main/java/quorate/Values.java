@@ -51,12 +51,14 @@ final class Values {
         mapper.registerModules(new JavaTimeModule(), module);
     }
 
-    <T> Codec<T> codec(Type of) {
+    /** {@code byBytes}: keys and the like are found by their bytes, so they keep their first form. */
+    <T> Codec<T> codec(Type of, boolean byBytes) {
         var type = mapper.constructType(of);
+        var any = byBytes ? mapper.writer().withAttribute(Forms.FIRST, true) : mapper.writer();
         // With writerFor, Jackson would write only what the declared class of each member has.
-        var declared = mapper.writer().forType(type);
+        var declared = any.forType(type);
         // Members get their type ids only if the writer knows the declared type.
-        var other = type.isContainerType() || type.isReferenceType() ? declared : mapper.writer();
+        var other = type.isContainerType() || type.isReferenceType() ? declared : any;
         var reader = mapper.readerFor(type);
         return new Codec<>(value -> {
             var writer = value != null && type.hasRawClass(value.getClass()) ? declared : other;

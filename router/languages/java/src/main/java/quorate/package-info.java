@@ -15,6 +15,8 @@
  *
  * <p><b>Values</b> are converted by Jackson. Keys are strings, integers or bytes. Instants and dates with an
  * offset keep microseconds. An {@code Optional} is also empty for a stored null, unless the type of the
- * values is {@code JsonNode}.
+ * values is {@code JsonNode}. A call refuses a value of which a part would be lost.
+ *
+ * <p><b>Callbacks</b> share a bounded number of threads: see {@link quorate.Quorate.Builder#executor}.
  */
 package quorate;
