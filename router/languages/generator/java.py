@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from quorate.router.blocking.order import ALONE, kind_of
+from quorate.router.blocking.order import ALONE, READ, WRITE, kind_of
 from quorate.router.languages.generator import rules
 from quorate.router.languages.generator.specification import commented
 from quorate.router.languages.schema import FILE, Field, Message, Method, Schema, Service, camel
@@ -342,7 +342,9 @@ class _Writer:
         )
         chain = [f'new Request(target, "{service.path(method)}", Request.Mode.{mode}, options)']
         chain += [self.argument(one, method.splits) for one in fields]
-        turn = kind_of(service.opener, method.name)
+        turn = READ if is_read else kind_of(service.opener, method.name)
+        if method.name == "compare_and_set":
+            turn = WRITE  # `compares` takes that back for a value with several forms.
         if service.opener and method.kind in ("plain", "taking") and turn != ALONE:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
         if found := rules.comparison(self.schema, service, method):

@@ -1,5 +1,6 @@
 package quorate;
 
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.LinkedHashSet;
 import java.util.Map;
@@ -9,8 +10,10 @@ import java.util.concurrent.Executor;
 /**
  * Keeps the calls of one thread on one primitive in the order in which it started them. Runs on the loop.
  *
- * <p>The service keeps the order of writes that are one request each, and so they overlap. Reads take another
- * way than writes, and some calls make several requests. Such calls wait here for the earlier ones.
+ * <p>The service keeps the order of writes that are one request each, and so they overlap. Some calls make
+ * several requests, and wait here for all earlier ones. Reads take another way than writes, so a read and a
+ * write wait for each other, unless they concern two different keys. Without that exception, a server with
+ * few threads for many requests would make only one call in each round trip.
  */
 final class Order {
     /** What a call may overlap with. WAIT and LOOK begin like WRITE and READ, but hold up nothing. */
@@ -19,11 +22,31 @@ final class Order {
     /** Primitives that lie together share a place, since a transaction concerns several of them. */
     private record Key(long thread, String place) {}
 
-    private record Kind(String name, Turn turn) {}
+    /** Its key is that of the calls, or null for those without one, or ALL for all of them. */
+    private record Kind(String name, Turn turn, Object key) {}
+
+    private static final Object ALL = new Object();
 
     private static final class Lane {
         final Set<Call> held = new LinkedHashSet<>();
         final Map<Kind, Integer> running = new HashMap<>();
+        boolean isAlone;
+
+        void count(Request request, int change) {
+            if (request.turn == Turn.WAIT || request.turn == Turn.LOOK) return;
+            if (request.turn == Turn.ALONE) isAlone = change > 0;
+            for (Object key : Arrays.asList(request.key, ALL)) {
+                var kind = new Kind(request.name, request.turn, key);
+                running.merge(kind, change, (old, more) -> old + more == 0 ? null : old + more);
+            }
+        }
+
+        boolean holdsUp(Request request) {
+            if (isAlone || request.turn == Turn.ALONE) return !running.isEmpty();
+            var other = request.turn == Turn.READ || request.turn == Turn.LOOK ? Turn.WRITE : Turn.READ;
+            return running.containsKey(new Kind(request.name, other, request.key == null ? ALL : request.key))
+                || running.containsKey(new Kind(request.name, other, null));
+        }
     }
 
     private final Map<Key, Lane> lanes = new HashMap<>();
@@ -47,8 +70,7 @@ final class Order {
         var key = new Key(call.thread, call.request.place);
         var lane = takesTurns(call) ? lanes.get(key) : null;
         if (lane == null) return;
-        boolean hasBegun = !lane.held.remove(call);
-        if (hasBegun) lane.running.computeIfPresent(kind(call), (any, n) -> n > 1 ? n - 1 : null);
+        if (!lane.held.remove(call)) lane.count(call.request, -1);
         // Not at once: on a closed client each call ends as it begins, and the stack would overflow.
         if (!lane.held.isEmpty()) loop.execute(() -> advance(key));
         else if (lane.running.isEmpty()) lanes.remove(key);
@@ -57,20 +79,13 @@ final class Order {
     /** A release must be sent even if its caller gives up, so it never waits here. */
     private static boolean takesTurns(Call call) { return call.request.place != null && !call.outlives; }
 
-    private static Kind kind(Call call) { return new Kind(call.request.name, call.request.turn); }
-
     private void advance(Key key) {
         for (Lane lane; (lane = lanes.get(key)) != null && !lane.held.isEmpty(); ) {
             var call = lane.held.iterator().next();
-            var turn = call.request.turn;
-            var begins = turn == Turn.WAIT ? Turn.WRITE : turn == Turn.LOOK ? Turn.READ : turn;
-            for (var other : lane.running.keySet()) {
-                if (other.turn == Turn.ALONE || begins == Turn.ALONE) return;
-                if (other.turn != begins && other.name.equals(call.request.name)) return;
-            }
+            if (lane.holdsUp(call.request)) return;
             lane.held.remove(call);
-            if (begins == turn) lane.running.merge(kind(call), 1, Integer::sum);
-            else if (lane.held.isEmpty() && lane.running.isEmpty()) lanes.remove(key);
+            lane.count(call.request, 1);
+            if (lane.held.isEmpty() && lane.running.isEmpty()) lanes.remove(key);
             call.begin();
         }
     }

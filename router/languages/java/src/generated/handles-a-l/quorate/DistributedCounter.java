@@ -320,6 +320,7 @@ public final class DistributedCounter {
             return new Request(target, "/quorate.v1.CounterService/CompareAndSet", Request.Mode.WRITE, options)
                 .put(2, Codec.INT, old, "old")
                 .put(3, Codec.INT, updated, "updated")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 

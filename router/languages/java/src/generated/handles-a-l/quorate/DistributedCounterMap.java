@@ -557,6 +557,7 @@ public final class DistributedCounterMap<K> {
             return new Request(target, "/quorate.v1.CounterMapService/GetMany", Request.Mode.READ, options)
                 .split(2, k, keys)
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.dict(1, Wire.ofKeyIntPair(k)));
         }
 
@@ -636,6 +637,7 @@ public final class DistributedCounterMap<K> {
                 .put(2, k, key, "key")
                 .put(3, Codec.INT, old, "old")
                 .put(4, Codec.INT, updated, "updated")
+                .turn(Order.Turn.WRITE)
                 .step(in -> in.one(1, Codec.BOOL));
         }
 
@@ -701,6 +703,7 @@ public final class DistributedCounterMap<K> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.CounterMapService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -713,6 +716,7 @@ public final class DistributedCounterMap<K> {
         public Step<Long> total(Option... options) {
             return new Request(target, "/quorate.v1.CounterMapService/Total", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

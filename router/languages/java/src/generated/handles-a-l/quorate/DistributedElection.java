@@ -309,6 +309,7 @@ public final class DistributedElection<V> {
         public Step<Leadership<V>> leadership(Option... options) {
             return new Request(target, "/quorate.v1.ElectionService/Leadership", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Wire.ofLeadership(v)));
         }
 

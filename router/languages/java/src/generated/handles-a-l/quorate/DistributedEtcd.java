@@ -643,6 +643,7 @@ public final class DistributedEtcd {
                 .option(4, Codec.BYTES, "prefix")
                 .option(5, Codec.INT, "revision")
                 .option(6, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -708,6 +709,7 @@ public final class DistributedEtcd {
             return new Request(target, "/quorate.v1.EtcdService/Lease", Request.Mode.READ, options)
                 .put(2, Codec.INT, lease, "lease")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofEtcdLease())));
         }
 
@@ -719,6 +721,7 @@ public final class DistributedEtcd {
         public Step<List<Long>> leases(Option... options) {
             return new Request(target, "/quorate.v1.EtcdService/Leases", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.list(1, Codec.INT));
         }
 
@@ -731,6 +734,7 @@ public final class DistributedEtcd {
             return new Request(target, "/quorate.v1.EtcdService/LeaseKeys", Request.Mode.READ, options)
                 .put(2, Codec.INT, lease, "lease")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.list(1, Codec.BYTES));
         }
 

@@ -199,6 +199,7 @@ public final class DistributedIdGenerator {
         public Step<Long> last(Option... options) {
             return new Request(target, "/quorate.v1.IdGeneratorService/Last", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

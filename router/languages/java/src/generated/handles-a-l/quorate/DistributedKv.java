@@ -744,6 +744,7 @@ public final class DistributedKv<K, V> {
                 .option(4, k, "prefix")
                 .option(5, Codec.INT, "revision")
                 .option(6, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

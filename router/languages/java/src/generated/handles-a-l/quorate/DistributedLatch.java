@@ -227,6 +227,7 @@ public final class DistributedLatch {
         public Step<Long> count(Option... options) {
             return new Request(target, "/quorate.v1.LatchService/Count", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

@@ -463,6 +463,7 @@ public final class DistributedList<V> {
                 .put(2, v, value, "value")
                 .option(3, Codec.INT, "start")
                 .option(4, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .compares(v, 0, 0, 2,
                     new Comparison.Reader("/quorate.v1.ListService/Slice", 4, true))
                 .step(in -> Optional.ofNullable(in.optional(1, Codec.INT)));
@@ -476,6 +477,7 @@ public final class DistributedList<V> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.ListService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

@@ -551,6 +551,7 @@ public final class DistributedLog<V> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.LogService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

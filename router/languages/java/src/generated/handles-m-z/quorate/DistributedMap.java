@@ -801,6 +801,7 @@ public final class DistributedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .compares(v, 0, 2, 3,
                     new Comparison.Reader("/quorate.v1.MapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
@@ -947,6 +948,7 @@ public final class DistributedMap<K, V> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.MapService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -970,6 +972,7 @@ public final class DistributedMap<K, V> {
             return new Request(target, "/quorate.v1.MapService/GetMany", Request.Mode.READ, options)
                 .split(2, k, keys)
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
         }
 

@@ -437,6 +437,7 @@ public final class DistributedMultimap<K, V> {
             return new Request(target, "/quorate.v1.MultimapService/Get", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.list(1, v));
         }
 
@@ -449,6 +450,7 @@ public final class DistributedMultimap<K, V> {
             return new Request(target, "/quorate.v1.MultimapService/Count", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -556,6 +558,7 @@ public final class DistributedMultimap<K, V> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.MultimapService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -567,6 +570,7 @@ public final class DistributedMultimap<K, V> {
         public Step<Long> keyCount(Option... options) {
             return new Request(target, "/quorate.v1.MultimapService/KeyCount", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

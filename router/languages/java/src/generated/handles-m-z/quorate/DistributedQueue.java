@@ -372,6 +372,7 @@ public final class DistributedQueue<V> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.QueueService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

@@ -418,6 +418,7 @@ public final class DistributedSet<K> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.SetService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

@@ -953,6 +953,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Optional<Map.Entry<K, V>>> first(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/First", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -964,6 +965,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Optional<Map.Entry<K, V>>> last(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/Last", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -976,6 +978,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Floor", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -988,6 +991,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Ceiling", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -1000,6 +1004,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Lower", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -1012,6 +1017,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/Higher", Request.Mode.READ, options)
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -1070,6 +1076,7 @@ public final class DistributedSortedMap<K, V> {
                 .option(3, k, "end")
                 .option(4, k, "prefix")
                 .option(5, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -1211,6 +1218,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(3, v, old, "old")
                 .put(4, v, updated, "updated")
                 .option(5, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .compares(v, 0, 2, 3,
                     new Comparison.Reader("/quorate.v1.SortedMapService/Get", 3, false))
                 .step(in -> in.one(1, Codec.BOOL));
@@ -1357,6 +1365,7 @@ public final class DistributedSortedMap<K, V> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.SortedMapService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -1380,6 +1389,7 @@ public final class DistributedSortedMap<K, V> {
             return new Request(target, "/quorate.v1.SortedMapService/GetMany", Request.Mode.READ, options)
                 .split(2, k, keys)
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.dict(1, Wire.ofKeyValuePair(k, v)));
         }
 

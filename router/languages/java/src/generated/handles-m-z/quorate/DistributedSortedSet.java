@@ -608,6 +608,7 @@ public final class DistributedSortedSet<K> {
         public Step<Optional<K>> first(Option... options) {
             return new Request(target, "/quorate.v1.SortedSetService/First", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -619,6 +620,7 @@ public final class DistributedSortedSet<K> {
         public Step<Optional<K>> last(Option... options) {
             return new Request(target, "/quorate.v1.SortedSetService/Last", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -632,6 +634,7 @@ public final class DistributedSortedSet<K> {
             return new Request(target, "/quorate.v1.SortedSetService/Floor", Request.Mode.READ, options)
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -645,6 +648,7 @@ public final class DistributedSortedSet<K> {
             return new Request(target, "/quorate.v1.SortedSetService/Ceiling", Request.Mode.READ, options)
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -657,6 +661,7 @@ public final class DistributedSortedSet<K> {
             return new Request(target, "/quorate.v1.SortedSetService/Lower", Request.Mode.READ, options)
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -669,6 +674,7 @@ public final class DistributedSortedSet<K> {
             return new Request(target, "/quorate.v1.SortedSetService/Higher", Request.Mode.READ, options)
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -720,6 +726,7 @@ public final class DistributedSortedSet<K> {
                 .option(3, k, "end")
                 .option(4, k, "prefix")
                 .option(5, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 
@@ -828,6 +835,7 @@ public final class DistributedSortedSet<K> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.SortedSetService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

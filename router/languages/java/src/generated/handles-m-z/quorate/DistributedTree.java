@@ -503,6 +503,7 @@ public final class DistributedTree<V> {
         public Step<Long> size(Option... options) {
             return new Request(target, "/quorate.v1.TreeService/Size", Request.Mode.READ, options)
                 .option(2, Wire.ofReadLevel(), "read")
+                .turn(Order.Turn.READ)
                 .step(in -> in.one(1, Codec.INT));
         }
 

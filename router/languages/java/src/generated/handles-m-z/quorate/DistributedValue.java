@@ -386,6 +386,7 @@ public final class DistributedValue<V> {
                 .put(2, v, old, "old")
                 .put(3, v, updated, "updated")
                 .option(4, Codec.SECONDS, "ttl")
+                .turn(Order.Turn.WRITE)
                 .compares(v, 0, 0, 2,
                     new Comparison.Reader("/quorate.v1.ValueService/Get", 2, false))
                 .step(in -> in.one(1, Codec.BOOL));

@@ -71,13 +71,16 @@ record Comparison(
         return found;
     }
 
+    static boolean hasOneForm(Object value) {
+        return value == null || value instanceof String || value instanceof Long || value instanceof Integer
+            || value instanceof Boolean || value instanceof byte[];
+    }
+
     /** The same bytes for all forms of a value. Null if it has only one, or does not fit the type. */
     private static <T> byte[] normal(Codec<T> codec, byte[] data) {
         try {
             T value = new Fields().decode(in -> codec.read().apply(data, in));
-            boolean isPlain = value == null || value instanceof String || value instanceof Long
-                || value instanceof Integer || value instanceof Boolean || value instanceof byte[];
-            return isPlain ? null : Cbor.normal((byte[]) codec.write().apply(value));
+            return hasOneForm(value) ? null : Cbor.normal((byte[]) codec.write().apply(value));
         } catch (UnreadableException | InvalidArgumentException other) {
             return null;
         }

@@ -78,10 +78,8 @@ final class Pending<T> extends CompletableFuture<T> {
 
     private CompletableFuture<T> after(long time, TimeUnit unit, Runnable end) {
         var link = call.request.link;
-        link.unless(this, Duration.ofNanos(unit.toNanos(time)), () -> {
-            if (withdraws()) withdraw().thenRun(() -> link.threads.callBack(end));
-            else link.threads.callBack(end);
-        });
+        link.unless(this, Duration.ofNanos(unit.toNanos(time)),
+            () -> withdraw().thenRun(() -> link.threads.callBack(end)));
         return this;
     }
 
@@ -141,11 +139,13 @@ final class Pending<T> extends CompletableFuture<T> {
 
     @Override
     public CompletableFuture<T> orTimeout(long time, TimeUnit unit) {
+        if (!withdraws()) return super.orTimeout(time, unit);
         return after(time, unit, () -> completeExceptionally(new TimeoutException()));
     }
 
     @Override
     public CompletableFuture<T> completeOnTimeout(T value, long time, TimeUnit unit) {
+        if (!withdraws()) return super.completeOnTimeout(value, time, unit);
         return after(time, unit, () -> complete(value));
     }
 }

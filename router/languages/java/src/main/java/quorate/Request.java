@@ -1,6 +1,7 @@
 package quorate;
 
 import java.io.ByteArrayOutputStream;
+import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collection;
@@ -40,6 +41,10 @@ final class Request {
     boolean isFalseIfLost;
     /** For {@link Order}: the primitive, and the key of those that lie with it. Null if there is none. */
     String name, place;
+    /** The encoded key that the call concerns; null if it has none, or several. */
+    ByteBuffer key;
+    /** The argument that {@link #compares} may look for. */
+    private Object sought;
     Order.Turn turn = Order.Turn.ALONE;
 
     Request(Target target, String path, Mode mode, Option... options) {
@@ -58,6 +63,8 @@ final class Request {
     <T> Request put(int number, Codec<T> codec, T value, String name) {
         fields.put(number, codec, value);
         if (mode == null) named.put(name, value);
+        else if (name.equals("key") && fields.raw(number) instanceof byte[] raw) key = ByteBuffer.wrap(raw);
+        else if (name.equals("old") || name.equals("value")) sought = value;
         return this;
     }
 
@@ -97,6 +104,7 @@ final class Request {
 
     /** Call it last. The key and the value are fields of each member of the list, unless its number is 0. */
     Request compares(Codec<?> codec, int list, int key, int value, Comparison.Reader reader) {
+        if (list == 0 && Comparison.hasOneForm(sought)) return this;
         var messages = list == 0 ? List.of(fields) : fields.list(list, Codec.FIELDS);
         for (int at = 0; at < messages.size(); at++) {
             byte[] expected = messages.get(at).optional(value, Codec.BYTES);
@@ -105,7 +113,7 @@ final class Request {
             var path = list == 0 ? List.of(field) : List.of(new Comparison.Place(list, at), field);
             byte[] of = messages.get(at).optional(key, Codec.BYTES);
             comparisons.add(new Comparison(target, reader, of, codec, expected, path, list != 0));
-            turn = Order.Turn.ALONE;
+            if (mode != Mode.READ) turn = Order.Turn.ALONE;
         }
         return this;
     }
