@@ -1,4 +1,5 @@
 import com.fasterxml.jackson.databind.ObjectMapper;
+import io.grpc.InternalChannelz;
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.lang.reflect.InvocationTargetException;
@@ -10,20 +11,27 @@ import quorate.*;
 
 /** Calls the public methods of the Java client that its input names. See programs.py for the protocol. */
 public final class Interpreter {
-    public record Asked(int id, int on, String method, List<Object> args, long limit) {}
+    public record Asked(
+        int id, int on, String method, List<Object> args, long limit, boolean first, String form) {}
+
+    /** A request under way. It has a thread, and perhaps a future of the client's. */
+    record Running(Thread thread, CompletableFuture<Future<?>> future) {}
 
     static final ObjectMapper JSON = new ObjectMapper();
     static final Map<Integer, Object> OBJECTS = new ConcurrentHashMap<>();
     static final Map<Integer, CompletableFuture<Void>> LOSSES = new ConcurrentHashMap<>();
+    static final Map<Integer, Running> RUNNING = new ConcurrentHashMap<>();
+    static final Set<Thread> OF_THE_JVM = Thread.getAllStackTraces().keySet();
 
     public static void main(String[] arguments) throws Exception {
-        var threads = Executors.newCachedThreadPool();
         try (var client = connect(Duration.ofSeconds(Long.parseLong(arguments[0])))) {
             OBJECTS.put(0, client);
             var input = new BufferedReader(new InputStreamReader(System.in));
             for (String line; (line = input.readLine()) != null; ) {
                 var asked = JSON.readValue(line, Asked.class);
-                threads.execute(() -> answer(asked));
+                var thread = new Thread(() -> answer(asked), "request");
+                RUNNING.put(asked.id, new Running(thread, new CompletableFuture<>()));
+                thread.start();
             }
         }
         System.exit(0);
@@ -46,28 +54,95 @@ public final class Interpreter {
         } catch (QuorateException error) {
             String retry = error.retry().name().toLowerCase(Locale.ROOT);
             answer.putPOJO("error", List.of(error.kind(), retry, error.toString(), error.index()));
+        } catch (CancellationException error) {
+            answer.putPOJO("error", List.of("Cancelled", "untold", error.toString(), 0));
         } catch (Throwable error) {
             answer.putPOJO("error", List.of("Bug", "never", error.toString(), 0));
         }
+        RUNNING.remove(asked.id);
         System.out.println(answer);
     }
 
     static Object run(Asked asked) throws Throwable {
-        Object on = OBJECTS.get(asked.on);
-        if (asked.method.equals("awaitloss")) return LOSSES.get(asked.on).get();
-        if (on instanceof Quorate client && asked.method.equals("transact")) {
-            List<Step<?>> steps = asked.args.stream().<Step<?>>map(id -> (Step<?>) OBJECTS.get(id)).toList();
-            Results results = client.transact(steps);
-            return steps.stream().map(results::get).toList();
-        }
         try {
-            // Every other call goes by a future, where the object has that way.
-            var async = find(on, "async").filter(one -> find(one.getReturnType(), asked.method).isPresent());
-            if (asked.id % 2 == 0 || async.isEmpty()) return call(on, asked);
-            return ((Future<?>) call(async.get().invoke(on), asked)).get();
+            return switch (asked.method) {
+                case "awaitloss" -> LOSSES.get(asked.on).get();
+                case "census" -> census();
+                case "settle" -> settle();
+                case "cancel" -> cancel(RUNNING.get(asked.args.get(0)), "async".equals(asked.form));
+                default -> use(OBJECTS.get(asked.on), asked);
+            };
         } catch (InvocationTargetException | ExecutionException error) {
             throw error.getCause();
         }
+    }
+
+    static Object use(Object on, Asked asked) throws Exception {
+        // Unless the form is given, every other call goes by a future, where the object has that way.
+        boolean isAsync = asked.form == null ? asked.id % 2 == 1 : asked.form.equals("async");
+        if (on instanceof Quorate client && asked.method.equals("transact")) {
+            List<Step<?>> steps = asked.args.stream().<Step<?>>map(id -> (Step<?>) OBJECTS.get(id)).toList();
+            Results results = isAsync ? await(client.transactAsync(steps, options(asked)), asked)
+                : client.transact(steps, options(asked));
+            return steps.stream().map(results::get).toList();
+        }
+        if (on instanceof Cursor<?> items && asked.method.equals("next")) return next(items, asked);
+        if (asked.first) {
+            try (var items = (Cursor<?>) call(on, asked)) {
+                return next(items, asked);
+            }
+        }
+        var async = find(on, "async").filter(one -> find(one.getReturnType(), asked.method).isPresent());
+        if (!isAsync || async.isEmpty()) return call(on, asked);
+        return await((Future<?>) call(async.get().invoke(on), asked), asked);
+    }
+
+    /** The asynchronous form listens for one item, and closes the cursor. */
+    static Object next(Cursor<?> items, Asked asked) throws Exception {
+        if (!"async".equals(asked.form)) return items.next();
+        var first = new CompletableFuture<Object>();
+        await(items.listen(item -> {
+            first.complete(item);
+            items.close();
+        }), asked);
+        if (!first.isDone()) throw new NoSuchElementException();
+        return first.get();
+    }
+
+    static <T> T await(Future<T> future, Asked asked) throws Exception {
+        RUNNING.get(asked.id).future.complete(future);
+        return future.get();
+    }
+
+    static Object cancel(Running running, boolean isAsync) throws Exception {
+        if (running != null && isAsync) running.future.get().cancel(true);
+        else if (running != null) running.thread.interrupt();
+        return null;
+    }
+
+    static Object settle() throws InterruptedException {
+        var busy = Set.of(Thread.State.NEW, Thread.State.RUNNABLE, Thread.State.BLOCKED);
+        for (var one : RUNNING.values()) {
+            while (one.thread != Thread.currentThread() && busy.contains(one.thread.getState())) {
+                Thread.sleep(1);
+            }
+        }
+        return null;
+    }
+
+    static Object census() throws Exception {
+        Map<String, Integer> threads = new TreeMap<>(), pooled = new TreeMap<>();
+        Thread.getAllStackTraces().forEach((thread, stack) -> {
+            if (OF_THE_JVM.contains(thread) || thread.getName().equals("request")) return;
+            boolean isIdle = Arrays.toString(stack).matches(".*(Executor.getTask|awaitWork|Loop.select).*");
+            (isIdle ? pooled : threads).merge(thread.getName().replaceAll("[-\\d]+$", ""), 1, Integer::sum);
+        });
+        long streams = 0;
+        for (var channel : InternalChannelz.instance().getRootChannels(0, Integer.MAX_VALUE).channels) {
+            var calls = channel.getStats().get();
+            streams += calls.callsStarted - calls.callsSucceeded - calls.callsFailed;
+        }
+        return Map.of("threads", threads, "pooled", pooled, "streams", streams);
     }
 
     static Optional<Method> find(Object on, String name) {
@@ -76,16 +151,21 @@ public final class Interpreter {
             .findFirst();
     }
 
+    static Option[] options(Asked asked) {
+        var options = new ArrayList<Option>();
+        if (asked.method.equals("machine")) options.add(Option.kind("Tally"));
+        if (asked.method.equals("watch") && asked.first) options.add(Option.initial(true));
+        if (asked.limit > 0) options.add(Option.timeout(Duration.ofNanos(asked.limit)));
+        return options.toArray(Option[]::new);
+    }
+
     static Object call(Object on, Asked asked) throws Exception {
         Method method = find(on, asked.method).orElseThrow();
         boolean isMachine = asked.method.equals("machine");
-        var options = new ArrayList<Option>();
-        if (isMachine) options.add(Option.kind("Tally"));
-        if (asked.limit > 0) options.add(Option.timeout(Duration.ofNanos(asked.limit)));
         var given = asked.args.iterator();
         var arguments = new ArrayList<>();
         for (Class<?> type : method.getParameterTypes()) {
-            if (type == Option[].class) arguments.add(options.toArray(Option[]::new));
+            if (type == Option[].class) arguments.add(options(asked));
             else if (type == Class.class) arguments.add(isMachine ? Integer.class : String.class);
             else arguments.add(JSON.convertValue(given.next(), type));
         }

@@ -42,7 +42,6 @@ GRANTS = {
     "semaphore": "acquire, try_acquire",
 }
 STEPS = {"counter": "add N, get", "map": "put K V, get K", "value": "set V, compare_and_set OLD V"}
-WATCHED = {"map": "put K V", "value": "set V"}
 EXPECTED = {"Cancelled", "Killed", "OutcomeUnknown", "Overloaded", "SessionLost", "TimedOut", "Unavailable"}
 """The errors that faults and time limits may cause."""
 FAILED = object()
@@ -61,7 +60,7 @@ class Episode:
         self.keeps = False
         """Whether the first program keeps one grant of each type until it loses it."""
         self.is_over = threading.Event()
-        self.written = {type: set() for type in WATCHED}
+        self.written = {"map": set(), "value": set()}
         self._events = []
 
     def note(self, type, process, time_us=None, **fields):
@@ -134,7 +133,7 @@ class Caller:
         if self.record(op, args, lambda: self.handle(op, *given, limit=self.limit(0.02)), shown) is FAILED:
             return
         self.successes += 1
-        if self.type in WATCHED and op in ("put", "set"):
+        if self.type in self.episode.written and op in ("put", "set"):
             self.episode.written[self.type].add(args[-1])
 
     def use_queue(self):
@@ -215,36 +214,3 @@ class Caller:
             "invoke", f"lease {self.name} {grant.token}", valid_us, kind=self.kind, name=self.name,
             op="expire", args=[grant.token], until_us=until_us,
         )
-
-
-class Watcher(Caller):
-    """A watch that begins before the other callers, and must last as long as its program."""
-
-    def __init__(self, episode, program, type):
-        super().__init__(episode, program, type, False)
-        op, args = self.choose(WATCHED[type])  # What does not exist has no position to go on from.
-        while self.record(op, args, lambda: self.handle(op, *args)) is FAILED:
-            pass
-        watched, self.kind = self.kind, "watch"
-        self.seen, self.is_closed = set(), False
-        self.watch = self.record("open", [watched], lambda: self.handle("watch"), lambda _: None)
-
-    def run(self):
-        while True:
-            self.episode.note("invoke", self.process, kind="watch", name=self.name, op="next")
-            try:
-                event = self.watch("next")
-            except Failed:
-                if self.is_closed or self.program.is_killed:
-                    return
-                raise
-            self.episode.note("ok", self.process, result=event)
-            self.seen.add(event["value"])
-
-    def is_behind(self):
-        return not self.program.is_killed and not self.episode.written[self.type] <= self.seen
-
-    def close(self):
-        self.is_closed = True
-        if not self.program.is_killed:
-            self.watch("close")

@@ -7,13 +7,15 @@ import random
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
+from quorate import blocking
 from quorate.bench.checker.kinds import BY_TYPE
 from tests.helpers.devprocess import Dev, free_port
 from tests.helpers.waiting import GUARD_S
-from tests.languages.histories.callers import GRANTS, WATCHED, Caller, Watcher
+from tests.languages.histories.callers import GRANTS, Caller
 from tests.languages.histories.programs import TIMEOUT_S, Program, launcher
+from tests.languages.histories.watchers import WATCHED, Watcher, watched_by_python
 
 VICTIMS = {"proxy": ("node", "proxy", "program"), "nodes": ("node", "program")}
 """By the way in which programs reach the cluster."""
@@ -26,7 +28,8 @@ def struck(pid, how):
         yield
     finally:
         if how == "freeze":
-            os.kill(pid, signal.SIGCONT)
+            with suppress(ProcessLookupError):  # A client kills its frozen proxy.
+                os.kill(pid, signal.SIGCONT)
 
 
 @contextmanager
@@ -35,7 +38,7 @@ def stage(command, way, folder):
     options = ["--machine", "quorate.bench.workloads.machine"]
     if way == "nodes":
         options += ["--grpc", str(port)]
-    with Dev(*options, nodes=3, groups=2) as dev, ThreadPoolExecutor(100) as threads, ExitStack() as stack:
+    with Dev(*options, nodes=3, groups=2) as dev, ThreadPoolExecutor(200) as threads, ExitStack() as stack:
         dev.wait_until_ready()
         direct = "quorate+grpc://" + ",".join(f"127.0.0.1:{port + number}" for number in range(3))
         quorate = launcher(folder)
@@ -45,21 +48,26 @@ def stage(command, way, folder):
             stack.callback(program.kill)
             return program
 
-        yield Stage(dev, way, start, threads)
+        yield Stage(dev, way, start, threads, stack.enter_context(blocking.connect(dev.url)))
 
 
 class Stage:
-    def __init__(self, dev, way, start, threads):
-        self.dev, self.way, self.start, self.threads = dev, way, start, threads
+    def __init__(self, dev, way, start, threads, python):
+        self.dev, self.way, self.start, self.threads, self.python = dev, way, start, threads, python
         self.first, self.rival = start(), start()
         self.running = {}
 
     def play(self, episode, how, victim):
         """Every type works in both programs before the fault and after it. It strikes while the first
         program holds a grant of each type, for which the rival waits."""
+        with watched_by_python(self.python, episode) as expected:
+            self._play(episode, how, victim, expected)
+
+    def _play(self, episode, how, victim, expected):
         self.running = {}
         watchers = self.begin(
-            Watcher(episode, program, type) for program in (self.first, self.rival) for type in WATCHED
+            Watcher(episode, program, type, expected[type])
+            for program in (self.first, self.rival) for type in WATCHED
         )
         firsts, rivals = self.callers(episode, self.first), self.callers(episode, self.rival)
         self.progress("before the fault", firsts + rivals)

@@ -9,6 +9,9 @@ import (
 	"iter"
 	"os"
 	"reflect"
+	"regexp"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -21,6 +24,21 @@ type request struct {
 	Method string
 	Args   []json.RawMessage
 	Limit  time.Duration
+	First  bool
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+}
+
+// limited has a deadline that can be set anew, so that a stream's limit counts for each wait, as in Java.
+type limited struct{ context.Context }
+
+func (c limited) Err() error { return context.Cause(c.Context) }
+
+func limit(d time.Duration, cancel context.CancelCauseFunc) (stop func() bool) {
+	if d == 0 {
+		return func() bool { return false }
+	}
+	return time.AfterFunc(d, func() { cancel(context.DeadlineExceeded) }).Stop
 }
 
 type object = map[string]any
@@ -51,22 +69,66 @@ var openers = map[string]opener{
 	"workqueue":  of(quorate.WorkQueueOf[string]),
 }
 
-var objects, leases sync.Map
+var objects, leases, cancels sync.Map
 
-type watch struct {
-	pull   func() (reflect.Value, reflect.Value, bool)
-	cancel func()
+// stream is a listing or a watch.
+type stream struct {
+	opened  request
+	pull    func() (reflect.Value, reflect.Value, bool)
+	stop    func()
+	pulling sync.Mutex
 }
 
-func (w watch) Close() { w.cancel() }
+func (s *stream) Close() {
+	s.opened.cancel(nil)
+	s.pulling.Lock()
+	defer s.pulling.Unlock()
+	s.stop()
+}
 
-func (w watch) Next() (any, error) {
-	event, failure, more := w.pull()
+func (s *stream) Next(ctx context.Context) (any, error) {
+	defer context.AfterFunc(ctx, func() { s.opened.cancel(ctx.Err()) })()
+	defer limit(s.opened.Limit, s.opened.cancel)()
+	s.pulling.Lock()
+	defer s.pulling.Unlock()
+	item, failure, more := s.pull()
 	if !more {
 		return nil, io.EOF
 	}
 	err, _ := failure.Interface().(error)
-	return event.Interface(), err
+	return item.Interface(), err
+}
+
+var goroutine = regexp.MustCompile(`(?s)goroutine \d+ \[([^],]+).*?(?:created by (\S+).*?)?\n\n`)
+
+// goroutines returns the states of all goroutines, by the function that created them.
+func goroutines() map[string][]string {
+	dump, states := make([]byte, 64<<20), map[string][]string{}
+	for _, found := range goroutine.FindAllStringSubmatch(string(dump[:runtime.Stack(dump, true)])+"\n", -1) {
+		states[found[2]] = append(states[found[2]], found[1])
+	}
+	return states
+}
+
+// census relies on the goroutine that gRPC keeps for each stream.
+func census() object {
+	threads, streams := object{}, 0
+	for creator, states := range goroutines() {
+		if strings.Contains(creator, "grpc.newClientStream") {
+			streams += len(states)
+		} else if creator != "" && creator != "main.main" {
+			threads[creator] = len(states)
+		}
+	}
+	return object{"threads": threads, "pooled": object{}, "streams": streams}
+}
+
+func settle() {
+	calm := []string{"select", "chan receive", "coroutine", "running"} // Only this one runs during a dump.
+	isBusy := func(state string) bool { return !slices.Contains(calm, state) }
+	for slices.ContainsFunc(goroutines()["main.main"], isBusy) {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 func must[T any](it T, err error) T {
@@ -94,6 +156,16 @@ func (r request) run() (any, error) {
 		return r.keep(openers[r.Method](client, decode[string](r.Args[0]))), nil
 	case isClient && r.Method == "transact":
 		return r.transact(client)
+	case r.Method == "census":
+		return census(), nil
+	case r.Method == "settle":
+		settle()
+		return nil, nil
+	case r.Method == "cancel":
+		if cancel, found := cancels.Load(decode[int64](r.Args[0])); found {
+			cancel.(context.CancelCauseFunc)(nil)
+		}
+		return nil, nil
 	case r.Method == "awaitloss":
 		done, _ := leases.Load(r.On)
 		<-done.(<-chan struct{})
@@ -113,7 +185,7 @@ func (r request) transact(client *quorate.Client) (results []any, err error) {
 		step, _ := objects.Load(decode[int64](id))
 		steps = append(steps, step.(quorate.AnyStep))
 	}
-	if err = client.Transact(context.Background(), steps...); err == nil {
+	if err = client.Transact(r.ctx, steps...); err == nil {
 		for _, id := range r.Args {
 			results = append(results, must(request{On: decode[int64](id), Method: "result"}.run()))
 		}
@@ -122,17 +194,16 @@ func (r request) transact(client *quorate.Client) (results []any, err error) {
 }
 
 func (r request) call(method reflect.Value) (any, error) {
-	ctx, cancel := context.WithCancel(context.Background())
-	if timer := time.AfterFunc(time.Hour, cancel); r.Limit > 0 {
-		timer.Reset(r.Limit)
-	}
 	var in []reflect.Value
 	if method.Type().NumIn() > 0 && method.Type().In(0) == reflect.TypeFor[context.Context]() {
-		in = append(in, reflect.ValueOf(ctx))
+		in = append(in, reflect.ValueOf(r.ctx))
 	}
 	for _, data := range r.Args {
 		it := reflect.New(method.Type().In(len(in)))
 		in = append(in, must(it, json.Unmarshal(data, it.Interface())).Elem())
+	}
+	if r.First && r.Method == "watch" {
+		in = append(in, reflect.ValueOf(quorate.WithInitial()))
 	}
 	out := method.Call(in)
 	if len(out) == 0 {
@@ -154,11 +225,15 @@ func (r request) call(method reflect.Value) (any, error) {
 	default:
 		if len(out) > 1 {
 			return it, nil
-		} else if r.Method == "watch" {
-			pull, _ := iter.Pull2(out[0].Seq2())
-			return r.keep(watch{pull, cancel}), nil
+		} else if out[0].Kind() != reflect.Func {
+			return r.keep(it), nil
 		}
-		return r.keep(it), nil
+		items := &stream{opened: r}
+		if items.pull, items.stop = iter.Pull2(out[0].Seq2()); !r.First {
+			return r.keep(items), nil
+		}
+		defer items.Close()
+		return items.Next(context.Background())
 	}
 }
 
@@ -173,11 +248,21 @@ func main() {
 	for input := json.NewDecoder(os.Stdin); input.More(); {
 		r := new(request)
 		must(r, input.Decode(r))
+		ctx, cancel := context.WithCancelCause(context.Background())
+		r.ctx, r.cancel = limited{ctx}, cancel
+		cancels.Store(r.ID, cancel)
 		go func() {
+			defer cancels.Delete(r.ID)
+			stop := limit(r.Limit, cancel)
 			result, err := r.run()
+			stop()
 			answer := object{"id": r.ID, "result": result}
 			if e, known := errors.AsType[*quorate.Error](err); known {
-				answer["error"] = []any{e.Kind, e.Retry, e.Error(), e.Index}
+				kind := e.Kind
+				if kind == quorate.ErrCancelled && errors.Is(err, context.DeadlineExceeded) {
+					kind = "TimedOut" // As in Java.
+				}
+				answer["error"] = []any{kind, e.Retry, e.Error(), e.Index}
 			} else if err != nil {
 				answer["error"] = []any{"Bug", "never", err.Error(), 0}
 			}

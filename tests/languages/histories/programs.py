@@ -2,7 +2,16 @@
 
 A program reads lines of JSON with ``id``, ``on`` (an object; 0 is the client), ``method``, ``args`` and
 ``limit`` (nanoseconds; 0 is none). It runs them concurrently, and answers each with its ``id`` and a
-``result`` or an ``error``. It keeps handles, grants, steps and watches, and names them by ``object``.
+``result`` or an ``error``. It keeps handles, grants, steps and streams, and names them by ``object``.
+
+A stream is a listing or a watch. It has the methods ``next`` and ``close``, and its limit counts for each
+wait. With ``first``, a request reads the first item of its stream, and closes it; a watch then lists what
+exists. ``form`` chooses between Java's ``blocking`` and ``async`` methods. Three more methods serve tests:
+
+- ``cancel`` gives up the request with that id: by its context, an interrupt, or its future.
+- ``settle`` returns when all other requests wait inside the client.
+- ``census`` counts gRPC's open ``streams``, and by name the client's ``threads`` or goroutines. Those that
+  are idle in a pool count as ``pooled``.
 """
 
 from __future__ import annotations
@@ -40,9 +49,13 @@ class Remote:
     def __init__(self, program, object, token=None, id=None, **_):
         self.program, self.number, self.token, self.id = program, object, token, id
 
-    def __call__(self, method, *args, limit=0.0):
+    def __call__(self, method, *args, **how):
+        return self.begin(method, *args, **how).result(3 * GUARD_S)
+
+    def begin(self, method, *args, limit=0.0, **how):
+        """Returns a future, which has the request's ``id``."""
         return self.program.ask(
-            on=self.number, method=method.replace("_", ""), args=args, limit=int(limit * 1e9)
+            on=self.number, method=method.replace("_", ""), args=args, limit=int(limit * 1e9), **how
         )
 
 
@@ -67,9 +80,9 @@ def launcher(folder):
 
 
 class Program:
-    def __init__(self, command, url, quorate):
+    def __init__(self, command, url, quorate, timeout_s=TIMEOUT_S):
         self.process = subprocess.Popen(
-            [*command, str(TIMEOUT_S)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            [*command, str(timeout_s)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
             env=environment(QUORATE_URL=url, QUORATE_PROGRAM=str(quorate), QUORATE_PROXY=""),
         )
         self.client = Remote(self, 0)
@@ -88,8 +101,9 @@ class Program:
                 raise Failed("Killed", "safe")
             id = next(self._ids)
             answer = self._open[id] = Future()
+            answer.id = id
             print(json.dumps({"id": id, **request}), file=self.process.stdin, flush=True)
-        return answer.result(3 * GUARD_S)
+        return answer
 
     def _object(self, fields):
         fields = {name.lower(): value for name, value in fields.items()}
