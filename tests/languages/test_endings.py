@@ -1,4 +1,4 @@
-"""Every kind of call in Go and Java ends with a result or an error, and leaks nothing, whatever befalls it."""
+"""Every kind of call in Go and Java ends with a result or an error, and leaks nothing, after any mishap."""
 
 from __future__ import annotations
 

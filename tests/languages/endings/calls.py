@@ -32,6 +32,7 @@ class Calls:
         self.form, self.limit = form, limit
         self.futures, self.streams = {}, {}
         python.map(f"{name} watched").put("key", "old")
+        self.position = str(python.map(f"{name} watched").position())
         python.log(f"{name} log").append("old")
         self.rival = python.lock(f"{name} taken").acquire()
         self.term = python.election(f"{name} election").stand()
@@ -73,7 +74,7 @@ class Calls:
             "release": (self.grant, ["release"], limit),
             "transaction": (self.client, ["transact", self.step.number], limit),
             "listing": (self.watched, ["items"], {"first": True, **limit}),
-            "watch": (self.watched, ["watch"], {"first": True, **limit}),
+            "watch": (self.watched, ["watch"], {"first": True, "after": self.position, **limit}),
             "take": (self.queue, ["take"], limit),
             "acquire": (self.lock, ["acquire"], limit),
             **{kind: (stream, ["next"], {}) for kind, stream in self.streams.items()},
@@ -92,7 +93,7 @@ class Calls:
         self.rival.release()
 
     def end(self):
-        """Lets go of all that the program has. The calls that failed must have left nothing in the cluster."""
+        """Lets go of all that the program has. Calls that failed must have left nothing in the cluster."""
         for stream in self.streams.values():
             stream("close")
         if "release" not in self.futures:

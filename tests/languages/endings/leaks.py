@@ -30,7 +30,7 @@ def _of_the_process(pid):
 
 def census(program):
     told = program.client("census")
-    named = {f"{group}: {name}": count for group in ("threads", "pooled") for name, count in told[group].items()}
+    named = {f"{kind}: {name}": n for kind in ("threads", "pooled") for name, n in told[kind].items()}
     return _of_the_process(program.process.pid) + Counter(named, streams=told["streams"])
 
 

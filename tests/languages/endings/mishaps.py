@@ -34,7 +34,9 @@ class Scene:
         return self.program.proxy_pid if self.way == "proxy" else self.node_pid
 
     def prepare(self, limit=0):
-        self.calls = [Calls(self.program, self.python, f"{self.name} {one}", one, limit) for one in self.forms]
+        self.calls = [
+            Calls(self.program, self.python, f"{self.name} {form}", form, limit) for form in self.forms
+        ]
 
     def begin(self, kinds=KINDS):
         for calls in self.calls:

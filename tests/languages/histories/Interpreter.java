@@ -12,7 +12,8 @@ import quorate.*;
 /** Calls the public methods of the Java client that its input names. See programs.py for the protocol. */
 public final class Interpreter {
     public record Asked(
-        int id, int on, String method, List<Object> args, long limit, boolean first, String form) {}
+        int id, int on, String method, List<Object> args, long limit, boolean first, String after,
+        String form) {}
 
     /** A request under way. It has a thread, and perhaps a future of the client's. */
     record Running(Thread thread, CompletableFuture<Future<?>> future) {}
@@ -154,7 +155,7 @@ public final class Interpreter {
     static Option[] options(Asked asked) {
         var options = new ArrayList<Option>();
         if (asked.method.equals("machine")) options.add(Option.kind("Tally"));
-        if (asked.method.equals("watch") && asked.first) options.add(Option.initial(true));
+        if (asked.after != null) options.add(Option.position(asked.after));
         if (asked.limit > 0) options.add(Option.timeout(Duration.ofNanos(asked.limit)));
         return options.toArray(Option[]::new);
     }

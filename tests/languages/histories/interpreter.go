@@ -25,6 +25,7 @@ type request struct {
 	Args   []json.RawMessage
 	Limit  time.Duration
 	First  bool
+	After  quorate.Position
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 }
@@ -202,8 +203,8 @@ func (r request) call(method reflect.Value) (any, error) {
 		it := reflect.New(method.Type().In(len(in)))
 		in = append(in, must(it, json.Unmarshal(data, it.Interface())).Elem())
 	}
-	if r.First && r.Method == "watch" {
-		in = append(in, reflect.ValueOf(quorate.WithInitial()))
+	if r.After != "" {
+		in = append(in, reflect.ValueOf(quorate.After(r.After)))
 	}
 	out := method.Call(in)
 	if len(out) == 0 {

@@ -29,7 +29,7 @@ def watched_by_python(client, episode):
 
 
 def _fields(event):
-    """As a program shows them. Records are left out, and so is what is absent, since Go shows that as zero."""
+    """As a program shows them. Records are left out, and so is what is absent, which Go shows as zero."""
     fields = {name: getattr(event, name) for name in ("kind", "revision", "key", "value")}
     return {
         name: b64encode(one).decode() if isinstance(one, bytes) else one
