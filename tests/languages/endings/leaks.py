@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.helpers.waiting import wait_until
 
-SHARED = {"threads: Cleaner", "pooled: process reaper"}
+SHARED = {"threads: cleaner", "pooled: process reaper"}
 """Java has one cleaner for all clients, and the JDK keeps its idle reapers for a minute."""
 
 
