@@ -11,7 +11,7 @@ from tests.helpers.waiting import GUARD_S, wait_until
 from tests.languages.endings.calls import KINDS, WAITING, Calls, outcome
 from tests.languages.histories.faults import struck
 
-LIMIT_S = 0.5
+LIMIT_S = 1
 WATCHES_MAX = 4096
 """Of one client at one node."""
 
@@ -49,11 +49,13 @@ class Scene:
             wait_until(self.python.lock(f"{calls.name} taken").waiting)
 
     def begin_stuck(self):
-        """Calls are sent in their order, so all are under way once a later write may have taken effect."""
-        self.begin()
-        self.client("settle")
+        """Calls are sent in their order, so all are under way once a later write may have taken effect. A
+        bulk write fills the stream's window, so it goes last."""
         probe = self.client("value", f"{self.name} probe")
-        wait_until(lambda: outcome(probe.begin("set", "value", limit=0.05)).endswith("ambiguous"))
+        for kinds in ([one for one in KINDS if one != "bulk write"], ["bulk write"]):
+            self.begin(kinds)
+            self.client("settle")
+            wait_until(lambda: outcome(probe.begin("set", "value", limit=0.05)).endswith("ambiguous"))
 
     def cancel(self):
         return [
@@ -86,7 +88,7 @@ def close(scene):
 def timeout_while_frozen(scene):
     scene.prepare(LIMIT_S)
     with struck(scene.service_pid, "freeze"):
-        scene.begin()
+        scene.begin_stuck()
         yield
 
 

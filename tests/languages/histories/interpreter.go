@@ -104,7 +104,7 @@ var goroutine = regexp.MustCompile(`(?s)goroutine \d+ \[([^],]+).*?(?:created by
 
 // goroutines returns the states of all goroutines, by the function that created them.
 func goroutines() map[string][]string {
-	dump, states := make([]byte, 64<<20), map[string][]string{}
+	dump, states := make([]byte, 16<<20), map[string][]string{}
 	for _, found := range goroutine.FindAllStringSubmatch(string(dump[:runtime.Stack(dump, true)])+"\n", -1) {
 		states[found[2]] = append(states[found[2]], found[1])
 	}
