@@ -31,7 +31,7 @@ class Calls:
         self.client, self.python, self.name = program.client, python, name
         self.form, self.limit = form, limit
         self.futures, self.streams = {}, {}
-        python.map(f"{name} watched").put("key", "old")
+        python.map(f"{name} watched", partitions=1).put("key", "old")
         self.position = str(python.map(f"{name} watched").position())
         python.log(f"{name} log").append("old")
         self.rival = python.lock(f"{name} taken").acquire()

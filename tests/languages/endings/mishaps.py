@@ -13,7 +13,8 @@ from tests.languages.histories.faults import struck
 
 LIMIT_S = 1
 WATCHES_MAX = 4096
-"""Of one client at one node."""
+"""Of one client at one node. A watch counts once for each partition."""
+PARTITIONS = 64
 
 
 class Scene:
@@ -148,12 +149,14 @@ def too_many_waiting_calls(scene):
 
 def too_many_watches(scene):
     scene.prepare()
-    scene.python.value(scene.name).set("value")
-    value = scene.client("value", scene.name)
-    begun = []
-    for _ in range(0, WATCHES_MAX, 128):
-        begun += wait([value.begin("watch") for _ in range(128)], GUARD_S).done
+    watches = []
+    wide, narrow = divmod(WATCHES_MAX - len(scene.calls), PARTITIONS)  # Each form has one watch already.
+    for partitions, number in ((PARTITIONS, wide), (1, narrow)):
+        name = f"{scene.name} {partitions}"
+        scene.python.map(name, partitions=partitions).put("key", "value")
+        filler = scene.client("map", name)
+        watches += [filler("watch") for _ in range(number)]
     scene.begin()
     yield
-    watches = [one.result() for one in begun if outcome(one) != "Overloaded safe"]
-    assert {outcome(one) for one in [watch.begin("close") for watch in watches]} == {"result"}
+    for watch in watches:
+        watch("close")

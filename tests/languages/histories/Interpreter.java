@@ -7,6 +7,7 @@ import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.regex.Pattern;
 import quorate.*;
 
 /** Calls the public methods of the Java client that its input names. See programs.py for the protocol. */
@@ -22,6 +23,7 @@ public final class Interpreter {
     static final Map<Integer, Object> OBJECTS = new ConcurrentHashMap<>();
     static final Map<Integer, CompletableFuture<Void>> LOSSES = new ConcurrentHashMap<>();
     static final Map<Integer, Running> RUNNING = new ConcurrentHashMap<>();
+    static final Pattern IDLE = Pattern.compile("Executor.getTask|Workers.next|awaitWork|EventLoop.run\\(");
     static final Set<Thread> OF_THE_JVM = Thread.getAllStackTraces().keySet();
 
     public static void main(String[] arguments) throws Exception {
@@ -135,7 +137,7 @@ public final class Interpreter {
         Map<String, Integer> threads = new TreeMap<>(), pooled = new TreeMap<>();
         Thread.getAllStackTraces().forEach((thread, stack) -> {
             if (OF_THE_JVM.contains(thread) || thread.getName().equals("request")) return;
-            boolean isIdle = Arrays.toString(stack).matches(".*(Executor.getTask|awaitWork|Loop.select).*");
+            boolean isIdle = IDLE.matcher(Arrays.toString(stack)).find();
             (isIdle ? pooled : threads).merge(thread.getName().replaceAll("[-\\d]+$", ""), 1, Integer::sum);
         });
         long streams = 0;
