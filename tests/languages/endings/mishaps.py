@@ -14,7 +14,8 @@ from tests.languages.histories.faults import struck
 LIMIT_S = 1
 WATCHES_MAX = 4096
 """Of one client at one node. A watch counts once for each partition."""
-PARTITIONS = 64
+PARTITIONS = 372
+"""So a dozen watches reach that limit. Of more than ``STALLED_MAX``, the service closes some for a moment."""
 
 
 class Scene:
@@ -150,8 +151,8 @@ def too_many_waiting_calls(scene):
 def too_many_watches(scene):
     scene.prepare()
     watches = []
-    wide, narrow = divmod(WATCHES_MAX - len(scene.calls), PARTITIONS)  # Each form has one watch already.
-    for partitions, number in ((PARTITIONS, wide), (1, narrow)):
+    wide, rest = divmod(WATCHES_MAX - len(scene.calls), PARTITIONS)  # Each form has one watch already.
+    for partitions, number in ((PARTITIONS, wide), (rest, 1)):
         name = f"{scene.name} {partitions}"
         scene.python.map(name, partitions=partitions).put("key", "value")
         filler = scene.client("map", name)

@@ -138,7 +138,8 @@ public final class Interpreter {
         Thread.getAllStackTraces().forEach((thread, stack) -> {
             if (OF_THE_JVM.contains(thread) || thread.getName().equals("request")) return;
             boolean isIdle = IDLE.matcher(Arrays.toString(stack)).find();
-            (isIdle ? pooled : threads).merge(thread.getName().replaceAll("[-\\d]+$", ""), 1, Integer::sum);
+            String name = thread.getName().replaceAll("[-\\d]+$| \\(pid .*", "");
+            (isIdle ? pooled : threads).merge(name, 1, Integer::sum);
         });
         long streams = 0;
         for (var channel : InternalChannelz.instance().getRootChannels(0, Integer.MAX_VALUE).channels) {
@@ -164,12 +165,13 @@ public final class Interpreter {
 
     static Object call(Object on, Asked asked) throws Exception {
         Method method = find(on, asked.method).orElseThrow();
-        boolean isMachine = asked.method.equals("machine");
+        var types = List.of(String.class, asked.method.equals("machine") ? Integer.class : String.class)
+            .iterator();
         var given = asked.args.iterator();
         var arguments = new ArrayList<>();
         for (Class<?> type : method.getParameterTypes()) {
             if (type == Option[].class) arguments.add(options(asked));
-            else if (type == Class.class) arguments.add(isMachine ? Integer.class : String.class);
+            else if (type == Class.class) arguments.add(types.next());
             else arguments.add(JSON.convertValue(given.next(), type));
         }
         return method.invoke(on, arguments.toArray());
