@@ -153,7 +153,7 @@ def too_many_watches(scene):
     watches = []
     wide, rest = divmod(WATCHES_MAX - len(scene.calls), PARTITIONS)  # Each form has one watch already.
     for partitions, number in ((PARTITIONS, wide), (rest, 1)):
-        name = f"{scene.name} {partitions}"
+        name = f"{partitions} partitions"  # All programs share it, since it is slow to create.
         scene.python.map(name, partitions=partitions).put("key", "value")
         filler = scene.client("map", name)
         watches += [filler("watch") for _ in range(number)]
