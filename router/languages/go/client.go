@@ -34,6 +34,7 @@ const (
 	delayMax  = time.Second
 	renewTime = 3 * time.Second // For so long after a session, new credentials may still be on their way.
 	closeTime = 3 * time.Second
+	childTime = 4 * time.Second // A child that opens no session in this time is replaced.
 )
 
 // Config has the settings of a client. Each has a default.
@@ -158,9 +159,6 @@ func (l *link) keep() {
 				delay = delayMin
 			}
 			l.lostAt = time.Now()
-			if l.ctx.Err() == nil {
-				l.child.kill() // It may be frozen, and it holds nothing that the program may still use.
-			}
 		}
 		if delay = backOff(l.ctx, delay); l.ctx.Err() != nil {
 			break
@@ -196,6 +194,7 @@ func isRefusal(err error) bool {
 }
 
 func (l *link) open(ctx context.Context) (*session, error) {
+	old := l.child
 	conn, credentials, err := l.dial(ctx)
 	if err != nil {
 		return nil, err
@@ -206,11 +205,14 @@ func (l *link) open(ctx context.Context) (*session, error) {
 	}
 	s.ctx, s.cancel = context.WithCancelCause(credentials)
 	patience := max(2*time.Second, 10*time.Second/time.Duration(max(1, len(l.addresses))))
+	if old != nil && old == l.child { // It has started long ago.
+		patience = childTime
+	}
 	s.expiry = time.AfterFunc(patience, func() { s.cancel(errors.New("the service did not answer in time")) })
 	defer context.AfterFunc(ctx, func() { s.cancel(nil) })()
 	if err := s.open(); err != nil && (s.id == "" || s.ctx.Err() == nil) {
 		defer s.disconnect()
-		l.child.kill()
+		l.child.kill() // It may be frozen, and it holds nothing that the program may still use.
 		return nil, fmt.Errorf("%s: %w%s", l.address, cmp.Or(context.Cause(s.ctx), err), l.hint(err))
 	} else if err != nil { // The service has answered, but so late that the session is over.
 		s.disconnect()

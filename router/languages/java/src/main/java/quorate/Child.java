@@ -18,7 +18,8 @@ final class Child {
     private static final int START_SECONDS = 60, END_SECONDS = 5, KEPT_CHARS = 2000;
     final String secret = UUID.randomUUID().toString();
     private final ProcessBuilder command;
-    private Process process;
+    private volatile Process process;
+    private volatile String address;
     private boolean isClosed;
 
     Child(String program, String url, String token) {
@@ -39,11 +40,13 @@ final class Child {
         }
     }
 
-    /**
-     * Starts a process, and returns its address. Each session has its own: that of a failed session may be
-     * frozen, and it holds nothing that the program may still use.
-     */
-    String replace() {
+    /** No session could be opened at the process, so it may be frozen. The next one gets another. */
+    void distrust() { address = null; }
+
+    /** Starts the process unless it runs. */
+    String address() {
+        String known = address;
+        if (known != null && process.isAlive()) return known;
         var started = start();
         var complaint = read(() -> started.errorReader().lines().reduce("", (kept, line) -> {
             System.err.println(line);
@@ -52,7 +55,7 @@ final class Child {
         var ready = read(() -> started.inputReader().lines().filter(line -> line.startsWith(READY))
             .findFirst().orElse(null));
         String line = await(ready, START_SECONDS);
-        if (line != null) return line.substring(READY.length()).strip();
+        if (line != null) return address = line.substring(READY.length()).strip();
         String why = Objects.requireNonNullElse(await(complaint, END_SECONDS), " it does not answer");
         if (end(started, END_SECONDS) && started.exitValue() == 2) {
             throw QuorateException.invalid("`quorate proxy` refuses its settings:" + why);

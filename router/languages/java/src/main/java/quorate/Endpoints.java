@@ -94,7 +94,7 @@ final class Endpoints {
     Connection next(Threads threads) {
         Collections.rotate(addresses, 1);
         try {
-            String address = child == null ? addresses.get(0) : child.replace();
+            String address = child == null ? addresses.get(0) : child.address();
             String shown = secret != null || secretFile == null
                 ? secret : new String(Tls.read(secretFile), UTF_8).strip();
             boolean isUnix = address.startsWith(Channels.UNIX);
@@ -138,6 +138,11 @@ final class Endpoints {
         if (!isDirect) return "";
         return hasTls ? " (is it a --grpc port with TLS, and do ca, cert and key fit and still hold?)"
             : " (is it a --grpc port? One with TLS needs quorates+grpc://)";
+    }
+
+    /** The latest connection has given no session. */
+    void failed() {
+        if (child != null) child.distrust();
     }
 
     void close() {

@@ -108,6 +108,7 @@ final class Link {
         boolean isRefused =
             why instanceof PermissionDeniedException || why instanceof InvalidArgumentException;
         boolean wasOpen = session != null && session.isOpen;
+        if (!wasOpen) endpoints.failed();
         session = null;
         outage = why.getMessage();
         if (wasOpen) {
