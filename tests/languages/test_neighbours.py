@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import zipfile
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from uuid import uuid4
 
 import pytest
@@ -80,6 +81,7 @@ def test_a_value_is_found_in_the_form_in_which_another_program_stored_it(cluster
         client.delete_namespace("forms")
     with quorate.blocking.connect(cluster.url, namespace="forms") as client:
         client.map("map", pinned=True).put_many(dict.fromkeys("abc", ann))
+        client.map("plain").put_many({"null": None, "date": datetime(2030, 1, 2, tzinfo=UTC)})
         client.value("value").set(ann)
         client.list("list").extend([ann, "no user", {"name": "ann"}])
         client.kv("kv").put("a", ann)

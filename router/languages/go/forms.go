@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"regexp"
 )
 
 // The service compares values by their bytes. But one value of a Go type may be stored in many forms: another
@@ -22,12 +23,18 @@ type comparison struct {
 
 // hasForms reports whether an equal value may be stored with other bytes.
 func hasForms(value any) bool {
-	switch value.(type) {
-	case nil, string, bool, int, int64, []byte, Raw:
+	switch it := value.(type) {
+	case nil, []byte, Raw:
 		return false
+	case string: // Null is read as the zero value, and a date as its text.
+		return it == "" || date.MatchString(it)
+	case bool, int, int64:
+		return reflect.ValueOf(it).IsZero()
 	}
 	return true
 }
+
+var date = regexp.MustCompile(`^\d{4}-\d\d-\d\dT`)
 
 // normal returns the same bytes for all forms of a value, and nil for one of another type.
 func normal(of reflect.Type, data Raw) Raw {

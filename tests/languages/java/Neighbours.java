@@ -48,6 +48,8 @@ public class Neighbours {
             assert !users.remove("c", Option.value(ann), Option.revision(1));
             client.transact(users.step().put("d", bob), users.step().compareAndSet("c", ann, bob));
             assert client.value("value", User.class).compareAndSet(ann, bob);
+            var texts = client.map("plain", String.class, String.class);
+            assert texts.compareAndSet("date", "2030-01-02T00:00:00Z", "");
             var list = client.list("list", User.class);
             assert list.index(ann, Option.start(1)).get() == 2 && list.remove(ann);
             List<Check<String, User>> checks =
@@ -123,6 +125,11 @@ public class Neighbours {
                 reads.add(map.get(0L).thenApply(found -> found.get() % 4));
             }
             assert reads.stream().allMatch(read -> read.join() == 2);
+            var list = client.list("list", Long.class);
+            for (long n = 0; n < 40; n++) {
+                list.async().append(n);
+                assert list.slice().toList().contains(n);
+            }
         } finally {
             one.shutdown();
         }

@@ -47,6 +47,32 @@ public class ValueRules {
     static class Secretive extends Base { private int pin; }
     static class Tags extends ArrayList<String> { String owner; }
     static class Closed { private final int pin = 7; }
+    static class Amount {
+        private final long cents;
+
+        Amount(long cents, int unused) { this.cents = cents; }
+        public boolean isZero() { return cents == 0; }
+    }
+
+    static class Masked {
+        private String card = "123456789";
+
+        public String getCard() { return "*" + card.substring(card.length() - 4); }
+    }
+
+    @JsonInclude(JsonInclude.Include.NON_EMPTY)
+    static class Defaults { public List<String> roles = List.of("reader"); }
+
+    static class Aliased {
+        private List<String> paid = new ArrayList<>(), notes;
+
+        public List<String> getPaid() { return paid; }
+        public List<String> getItems() { return paid; }
+        public List<String> getSorted() { return paid.stream().sorted().toList(); }
+        public List<String> getNotes() { return notes == null ? List.of() : notes; }
+        public void setNotes(List<String> given) { notes = given; }
+    }
+
     static class Loop { public List<Loop> next = new ArrayList<>(); }
 
     @JsonIdentityInfo(generator = ObjectIdGenerators.IntSequenceGenerator.class)
@@ -245,6 +271,13 @@ public class ValueRules {
         refuses(new Derived(), type(Base.class), "value.extra");
         refuses(new Box<Base>(new Derived()), new TypeReference<Box<Base>>() {}, "value.content.extra");
         refuses(List.of(new Derived()), new TypeReference<List<Base>>() {}, "@JsonTypeInfo");
+        refuses(new Amount(5, 0), any, "value.cents");
+        refuses(new Masked(), type(Masked.class), "value.card");
+        var defaults = new Defaults();
+        defaults.roles = List.of();
+        refuses(defaults, type(Defaults.class), "value.roles");
+        refuses(List.of(new java.io.File("a")), any, "relative");
+        refuses(java.util.regex.Pattern.compile("a", 2), any, "flags");
         var tags = new Tags();
         tags.owner = "ann";
         refuses(tags, type(Tags.class), "value.owner");
@@ -275,6 +308,9 @@ public class ValueRules {
         assert back(new IllegalStateException("x"), type(Exception.class)).getMessage().equals("x");
         client.value("v", new TypeReference<List<Place>>() {}).set(List.of(new Point(1, 2)));
         assert client.value("v", Point[].class).get().get()[0].equals(new Point(1, 2));
+        var aliased = new Aliased();
+        aliased.paid.add("x");
+        assert back(aliased, type(Aliased.class)).paid.equals(List.of("x"));
         var friend = new Friend();
         friend.friends.addAll(List.of(friend, new Friend()));
         var back = back(friend, type(Friend.class));

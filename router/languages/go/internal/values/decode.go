@@ -145,7 +145,10 @@ func decodeList(item []byte, v reflect.Value, s *shape) error {
 	} else {
 		count, rest = contentsOf(item)
 	}
-	if v.Kind() == reflect.Slice {
+	if s.typ == rawJSONType && count == 0 {
+		v.SetZero() // encoding/json refuses an empty one that is not nil.
+		return nil
+	} else if v.Kind() == reflect.Slice {
 		v.Set(reflect.MakeSlice(s.typ, count, count))
 	} else if v.Len() != count {
 		return fmt.Errorf("%d elements do not fit %v: read them as a slice", count, s.typ)

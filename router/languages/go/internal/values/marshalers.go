@@ -160,8 +160,11 @@ func (e encodeState) attempt(format formats, v reflect.Value, s *shape) ([]byte,
 		return nil, err
 	}
 	embedded := embeddedAuthor(format, data, v)
-	if format&(viaCBOR|viaBinary) != 0 && embedded < 0 && (e.earlier || s.reads&format != 0) {
-		return data, nil // The first release stored this, and programs rely on it.
+	// The first release stored this, and programs rely on it. A type without exported fields may have caches
+	// that no comparison understands, and its users cannot add a method Equal.
+	isTrusted := s.reads&format != 0 && (format == viaCBOR || len(s.fields) == 0)
+	if format&(viaCBOR|viaBinary) != 0 && embedded < 0 && (e.earlier || isTrusted) {
+		return data, nil
 	}
 	if embedded >= 0 && format != viaCBOR && !e.earlier && s.isBlankBeside(embedded, v) {
 		// The other fields are blank only in this value. All values of the type should have one form.

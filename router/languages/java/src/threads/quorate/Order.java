@@ -19,6 +19,17 @@ final class Order {
     /** What a call may overlap with. WAIT and LOOK begin like WRITE and READ, but hold up nothing. */
     enum Turn { READ, WRITE, WAIT, LOOK, ALONE }
 
+    /** A call, or the beginning of a listing. */
+    interface Entrant {
+        Request request();
+
+        /** The id of the one that made it. */
+        long thread();
+
+        /** Its turn has come. */
+        void begin();
+    }
+
     /** Primitives that lie together share a place, since a transaction concerns several of them. */
     private record Key(long thread, String place) {}
 
@@ -28,7 +39,7 @@ final class Order {
     private static final Object ALL = new Object();
 
     private static final class Lane {
-        final Set<Call> held = new LinkedHashSet<>();
+        final Set<Entrant> held = new LinkedHashSet<>();
         final Map<Kind, Integer> running = new HashMap<>();
         boolean isAlone;
 
@@ -55,36 +66,38 @@ final class Order {
     Order(Executor loop) { this.loop = loop; }
 
     /** Begins the call in its turn. */
-    void enter(Call call) {
+    void enter(Entrant call) {
         if (!takesTurns(call)) {
             call.begin();
             return;
         }
-        var key = new Key(call.thread, call.request.place);
+        var key = new Key(call.thread(), call.request().place);
         lanes.computeIfAbsent(key, any -> new Lane()).held.add(call);
         advance(key);
     }
 
     /** The call has its outcome. */
-    void leave(Call call) {
-        var key = new Key(call.thread, call.request.place);
+    void leave(Entrant call) {
+        var key = new Key(call.thread(), call.request().place);
         var lane = takesTurns(call) ? lanes.get(key) : null;
         if (lane == null) return;
-        if (!lane.held.remove(call)) lane.count(call.request, -1);
+        if (!lane.held.remove(call)) lane.count(call.request(), -1);
         // Not at once: on a closed client each call ends as it begins, and the stack would overflow.
         if (!lane.held.isEmpty()) loop.execute(() -> advance(key));
         else if (lane.running.isEmpty()) lanes.remove(key);
     }
 
     /** A release must be sent even if its caller gives up, so it never waits here. */
-    private static boolean takesTurns(Call call) { return call.request.place != null && !call.outlives; }
+    private static boolean takesTurns(Entrant call) {
+        return call.request().place != null && !(call instanceof Call own && own.outlives);
+    }
 
     private void advance(Key key) {
         for (Lane lane; (lane = lanes.get(key)) != null && !lane.held.isEmpty(); ) {
             var call = lane.held.iterator().next();
-            if (lane.holdsUp(call.request)) return;
+            if (lane.holdsUp(call.request())) return;
             lane.held.remove(call);
-            lane.count(call.request, 1);
+            lane.count(call.request(), 1);
             if (lane.held.isEmpty() && lane.running.isEmpty()) lanes.remove(key);
             call.begin();
         }

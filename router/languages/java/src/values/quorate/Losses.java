@@ -4,6 +4,7 @@ import com.fasterxml.jackson.annotation.JacksonInject;
 import com.fasterxml.jackson.annotation.JsonAnyGetter;
 import com.fasterxml.jackson.annotation.JsonBackReference;
 import com.fasterxml.jackson.annotation.JsonFilter;
+import com.fasterxml.jackson.annotation.JsonFormat;
 import com.fasterxml.jackson.annotation.JsonIdentityInfo;
 import com.fasterxml.jackson.annotation.JsonIdentityReference;
 import com.fasterxml.jackson.annotation.JsonIgnore;
@@ -12,26 +13,33 @@ import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import com.fasterxml.jackson.annotation.JsonIncludeProperties;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
+import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.JavaType;
 import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.annotation.JsonDeserialize;
 import com.fasterxml.jackson.databind.annotation.JsonSerialize;
+import com.fasterxml.jackson.databind.deser.BeanDeserializerBuilder;
+import com.fasterxml.jackson.databind.deser.impl.SetterlessProperty;
 import com.fasterxml.jackson.databind.introspect.AnnotatedMember;
 import com.fasterxml.jackson.databind.ser.impl.UnknownSerializer;
 import com.fasterxml.jackson.databind.ser.std.BeanSerializerBase;
 import com.fasterxml.jackson.databind.ser.std.ReferenceTypeSerializer;
 import com.fasterxml.jackson.databind.type.TypeFactory;
+import java.io.File;
 import java.io.IOException;
 import java.lang.annotation.Annotation;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Collection;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.IdentityHashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
@@ -40,11 +48,12 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicReference;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /**
- * Refuses a value that would lose contents in silence. It visits what Jackson writes. An object that has a
- * field without a getter of that name, or more fields than its declared class, is read back and compared.
+ * Refuses a value that would lose contents in silence. It visits what Jackson writes, reads each object
+ * back, and compares its fields.
  */
 final class Losses {
     private static final JavaType ANY = TypeFactory.unknownType();
@@ -66,11 +75,12 @@ final class Losses {
      * How Jackson writes a class.
      *
      * @param hidden the fields that no getter of the same name shows
-     * @param hasOtherGetters whether a getter may show them under another name
+     * @param others the getters that may show them under another name
+     * @param compared the other fields with their getters, unless an annotation says how to store them
      */
     private record Shape(JavaType type, boolean isBean, boolean isContainer, boolean hasTypeId,
         boolean hasObjectId, List<Getter> getters, List<Field> shown, List<Field> hidden,
-        boolean hasOtherGetters) {}
+        List<AnnotatedMember> others, Map<Field, AnnotatedMember> compared) {}
 
     Losses(ObjectMapper mapper) { this.mapper = mapper; }
 
@@ -98,6 +108,7 @@ final class Losses {
 
         void value(Object value, JavaType declared) throws IOException {
             var shape = shape(value.getClass(), declared);
+            checkScalar(value);
             if (!shape.isBean && !shape.isContainer || !seen.isEmpty() && seen.contains(value)) return;
             // Jackson decides about cycles. Remembering only deep objects keeps the usual value fast.
             if (++depth > Values.DEPTH_MAX || shape.hasObjectId) seen.add(value);
@@ -146,6 +157,15 @@ final class Losses {
         }
     }
 
+    private static void checkScalar(Object value) throws IOException {
+        if (value instanceof File it && !it.isAbsolute() || value instanceof Path at && !at.isAbsolute()) {
+            throw lost(null, "a relative path would come back as an absolute one. Store it as a String");
+        }
+        if (value instanceof Pattern it && it.flags() != Pattern.compile(it.pattern()).flags()) {
+            throw lost(null, "the flags of a Pattern would be lost. Write them into its text, as in (?i)");
+        }
+    }
+
     /** Jackson takes {@code toString} for a key of a class that it does not know. */
     private void checkKey(Object key) throws IOException {
         if (isPlain(key) || !shape(key.getClass(), ANY).isBean) return;
@@ -182,17 +202,54 @@ final class Losses {
             throw lost(null, "the contents of a " + type.getName() + " would be lost. Store another type, or "
                 + "add a serializer with Builder.jackson");
         }
-        if (shape.hidden.isEmpty()) return;
+        if (shape.hidden.isEmpty() && shape.compared.isEmpty()) return;
         var back = readBack(value, shape.type);
+        if (type.isInstance(back)) checkGetters(value, back, shape);
         for (var field : shape.hidden) {
             var content = get(field, value);
             boolean isKept = type.isInstance(back)
-                ? comesBack(content, field, back) : shape.hasOtherGetters || isEmpty(content);
+                ? comesBack(content, field, back) : isEmpty(content) || isShown(content, value, shape);
             if (isKept) continue;
             throw lost(field, "this field of " + type.getName() + " would be lost. " + (shape.isBean
                 ? "Give it a getter and a setter, or @JsonProperty; or" : "Keep it beside the collection, or")
                 + " mark it as transient");
         }
+    }
+
+    private static void checkGetters(Object value, Object back, Shape shape) throws IOException {
+        for (var each : shape.compared.entrySet()) {
+            var content = get(each.getKey(), value);
+            if (isAlike(content, get(each.getKey(), back))) continue;
+            // A getter may give a default for an empty field. No caller can tell that from the field's value.
+            var getter = each.getValue();
+            if (isEmpty(content) && isAlike(getter.getValue(value), getter.getValue(back))) continue;
+            throw lost(each.getKey(), "this field of " + value.getClass().getName() + " would come back "
+                + "changed, by its getter, its setter or @JsonInclude. Let these keep it, or mark it with "
+                + "@JsonProperty(access = READ_ONLY)");
+        }
+    }
+
+    /** Compares only what certainly must stay. Objects in a field get a visit of their own. */
+    private static boolean isAlike(Object one, Object other) {
+        if (one == null || other == null) return one == other || Optional.empty().equals(other);
+        if (one instanceof List<?> ours && other instanceof List<?> theirs && ours.size() == theirs.size()) {
+            var each = theirs.iterator();
+            return ours.stream().allMatch(it -> isAlike(it, each.next()));
+        }
+        if (one instanceof Collection<?> ours && other instanceof Collection<?> theirs) {
+            return ours.size() == theirs.size();
+        }
+        if (one instanceof Map<?, ?> ours && other instanceof Map<?, ?> it) return ours.size() == it.size();
+        return !(isPlain(one) && one instanceof Comparable && one.getClass() == other.getClass())
+            || one.equals(other);
+    }
+
+    /** For a class that Jackson cannot construct. */
+    private boolean isShown(Object content, Object value, Shape shape) {
+        byte[] form = bytes(content);
+        return shape.isContainer || form != null && shape.others.stream().map(it -> it.getValue(value))
+            .anyMatch(shown -> Arrays.equals(form, bytes(shown))
+                || isPlain(content) && shown instanceof String text && text.contains(content.toString()));
     }
 
     private boolean comesBack(Object content, Field field, Object back) {
@@ -286,7 +343,7 @@ final class Losses {
         boolean isContainer = Sorting.writesMembers(writer) || writer instanceof ReferenceTypeSerializer;
         var fields = isBean || isContainer ? fields(type.getRawClass()) : List.<Field>of();
         var getters = new ArrayList<Getter>();
-        var written = new HashSet<String>();
+        var written = new HashMap<String, AnnotatedMember>();
         var decided = isBean ? decided(type) : Set.<String>of();
         boolean hasObjectId = writer instanceof BeanSerializerBase bean && bean.usesObjectId();
         if (writer instanceof BeanSerializerBase bean) {
@@ -300,24 +357,50 @@ final class Losses {
                     decided.add(stem(property.getInternalName()));
                     continue;
                 }
-                written.add(property.getInternalName());
+                member.fixAccess(true);
+                written.put(property.getInternalName(), member);
                 hasObjectId |= member.hasAnnotation(JsonIdentityInfo.class);
                 if (member.getRawType().isPrimitive() || member.getRawType() == String.class) continue;
                 if (SHAPED.stream().anyMatch(member::hasAnnotation)) continue;
                 boolean findsClass =
                     member.hasAnnotation(JsonTypeInfo.class) || member.hasAnnotation(JsonDeserialize.class);
-                member.fixAccess(true);
                 getters.add(new Getter(property.getName(), member, findsClass ? ANY : member.getType()));
             }
         }
         var shown = new ArrayList<Field>();
         var hidden = new ArrayList<Field>();
+        var compared = new LinkedHashMap<Field, AnnotatedMember>();
         for (var field : fields) {
-            if (written.remove(field.getName())) shown.add(field);
-            else if (!decided.contains(stem(field.getName())) && !isIgnoredType(field)) hidden.add(field);
+            var getter = written.remove(field.getName());
+            if (getter != null) shown.add(field);
+            if (decided.contains(stem(field.getName())) || isIgnoredType(field)) continue;
+            if (getter == null) hidden.add(field);
+            else if (!hasObjectId && !isShaped(getter)) compared.put(field, getter);
         }
         return new Shape(type, isBean, isContainer, all.findTypeSerializer(type) != null, hasObjectId,
-            getters, shown, hidden, isContainer || !written.isEmpty());
+            getters, shown, hidden, List.copyOf(written.values()), compared);
+    }
+
+    private static boolean isShaped(AnnotatedMember getter) {
+        return SHAPED.stream().anyMatch(getter::hasAnnotation) || getter.hasAnnotation(JsonFormat.class)
+            || getter.hasAnnotation(JsonDeserialize.class);
+    }
+
+    /**
+     * Jackson fills a getter's collection if there is no setter. If each field is a property of its own, such
+     * a getter only shows one of them again, which would get its members twice.
+     */
+    static void skipDerived(BeanDescription bean, BeanDeserializerBuilder builder) {
+        var known = bean.findProperties().stream().map(it -> it.getInternalName()).toList();
+        var fields = fields(bean.getBeanClass()).stream().map(Field::getName).toList();
+        if (isOfJava(bean.getBeanClass()) || fields.isEmpty() || !known.containsAll(fields)) return;
+        for (var property : bean.findProperties()) {
+            boolean isSetterless = builder.findProperty(property.getFullName()) instanceof SetterlessProperty;
+            if (isSetterless && !fields.contains(property.getInternalName())) {
+                builder.removeProperty(property.getFullName());
+                builder.addIgnorable(property.getName());
+            }
+        }
     }
 
     private static boolean isIgnoredType(Field field) {

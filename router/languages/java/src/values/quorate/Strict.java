@@ -16,6 +16,7 @@ import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
 import com.fasterxml.jackson.databind.annotation.JsonSerialize;
 import com.fasterxml.jackson.databind.cfg.CoercionInputShape;
+import com.fasterxml.jackson.databind.deser.BeanDeserializerBuilder;
 import com.fasterxml.jackson.databind.deser.BeanDeserializerModifier;
 import com.fasterxml.jackson.databind.deser.std.DelegatingDeserializer;
 import com.fasterxml.jackson.databind.deser.std.EnumDeserializer;
@@ -133,6 +134,13 @@ final class Strict extends DelegatingDeserializer {
                 return isScalar && it.getClass().getName().startsWith(JACKSON)
                     && Losses.isOfJava(it.handledType()) && it.handledType() != Object.class
                     ? new Strict(it, settings, none, false) : it;
+            }
+
+            @Override
+            public BeanDeserializerBuilder updateBuilder(
+                DeserializationConfig config, BeanDescription bean, BeanDeserializerBuilder builder) {
+                Losses.skipDerived(bean, builder);
+                return builder;
             }
 
             /** Jackson counts OptionalInt and its kin as references. */

@@ -9,7 +9,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
 /** A call on the batch stream. Once it is started, only the link's loop changes it. */
-final class Call {
+final class Call implements Order.Entrant {
     private static final int OVERHEAD_BYTES = 2048;
     /** Ends with the error, or with null if there are responses. */
     final CompletableFuture<QuorateException> outcome = new CompletableFuture<>();
@@ -18,8 +18,7 @@ final class Call {
     final Request request;
     /** Whether it goes on when its caller gives up. */
     final boolean outlives;
-    /** The one that made it. */
-    final long thread = Thread.currentThread().getId();
+    private final long thread = Thread.currentThread().getId();
     private final Link link;
     private final List<Request.Part> parts;
     private final boolean isTransaction;
@@ -61,8 +60,14 @@ final class Call {
         return this;
     }
 
-    /** Its turn has come. */
-    void begin() { prepare(0); }
+    @Override
+    public Request request() { return request; }
+
+    @Override
+    public long thread() { return thread; }
+
+    @Override
+    public void begin() { prepare(0); }
 
     private void prepare(int at) {
         if (at == request.comparisons.size() || !request.comparisons.get(at).isFirst()) link.submit(this);

@@ -14,7 +14,7 @@ record Codec<T>(Function<T, Object> write, BiFunction<Object, Fields, T> read) {
     static final Codec<Boolean> BOOL = INT.as(it -> it ? 1L : 0L, it -> it != 0);
     static final Codec<byte[]> BYTES =
         new Codec<>(it -> it, (it, in) -> it == null ? new byte[0] : (byte[]) it);
-    static final Codec<String> STR = BYTES.as(it -> it.getBytes(UTF_8), it -> new String(it, UTF_8));
+    static final Codec<String> STR = BYTES.as(Codec::utf8, it -> new String(it, UTF_8));
     static final Codec<Duration> SECONDS = new Codec<>(
         it -> it.equals(Quorate.FOREVER) ? Double.POSITIVE_INFINITY : it.getSeconds() + it.getNano() / 1e9,
         (it, in) -> duration(it == null ? 0 : (Double) it));
@@ -22,6 +22,14 @@ record Codec<T>(Function<T, Object> write, BiFunction<Object, Fields, T> read) {
     static final Codec<Held> HELD = new Codec<>(it -> it.session.isOver ? 0 : it.number, null);
     static final Codec<Fields> FIELDS = message(Fields::addAll, in -> in);
     static final Codec<QuorateException> ERROR = message(null, QuorateException::of);
+
+    /** {@code getBytes} alone would turn half a character into a question mark, and so into another name. */
+    private static byte[] utf8(String text) {
+        if (text.codePoints().anyMatch(it -> it >= 0xd800 && it <= 0xdfff)) {
+            throw QuorateException.invalid("a text has half a surrogate pair: cut it at a code point");
+        }
+        return text.getBytes(UTF_8);
+    }
 
     private static Duration duration(double seconds) {
         return seconds >= Long.MAX_VALUE

@@ -5,6 +5,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /**
@@ -30,6 +31,7 @@ record Comparison(
     record Place(int number, int index) {}
 
     private static final int READER_KEY = 2;
+    private static final Pattern DATE = Pattern.compile("\\d{4}-\\d\\d-\\d\\dT");
 
     /** The same in a step of a transaction. */
     Comparison inStep(int index) {
@@ -72,7 +74,8 @@ record Comparison(
     }
 
     static boolean hasOneForm(Object value) {
-        return value == null || value instanceof String || value instanceof Long || value instanceof Integer
+        if (value instanceof String text) return !DATE.matcher(text).lookingAt(); // It may have had a tag.
+        return value == null || value instanceof Long || value instanceof Integer
             || value instanceof Boolean || value instanceof byte[];
     }
 

@@ -24,6 +24,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     private static final long PAUSE_MICROS = 100_000;
     final Request request;
     private final Function<Fields, T> read;
+    private final long thread = Thread.currentThread().getId();
     /** Null between two gRPC calls. */
     private Feed feed;
     private volatile Cleaner.Cleanable cancel;
@@ -36,7 +37,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     boolean hasBegun;
 
     Cursor(Request request, Function<Fields, T> read) {
-        this.request = request.checked();
+        this.request = request.checked().turn(Order.Turn.LOOK);
         this.read = read;
     }
 
@@ -54,11 +55,12 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     }
 
     private void begin() {
-        var own = feed = new Feed(request, wake);
+        var own = feed = new Feed(request, thread, wake);
         var link = request.link;
         long now = Clock.now();
-        link.loop.schedule(() -> link.submit(own), Math.max(pauseUntil, now) - now, TimeUnit.MICROSECONDS);
-        pauseUntil = Math.max(pauseUntil, now) + PAUSE_MICROS;
+        long pause = Math.max(pauseUntil, now) - now;
+        link.loop.schedule(() -> link.order.enter(own), pause, TimeUnit.MICROSECONDS);
+        pauseUntil = now + pause + PAUSE_MICROS;
         cancel = Link.CLEANER.register(this, own::cancel);
         if (isClosed) cancel.clean();
     }

@@ -8,7 +8,7 @@ import java.util.concurrent.LinkedBlockingQueue;
  * One gRPC call of a cursor. The loop fills its queue. It must not refer to the cursor, or a forgotten one
  * would never be cleaned.
  */
-final class Feed {
+final class Feed implements Order.Entrant {
     /** A response, or else the call's end with its error, if any. */
     record Arrival(Fields response, QuorateException error) {}
 
@@ -18,17 +18,28 @@ final class Feed {
     volatile Runnable wake;
     private final Request request;
     private final Link link;
+    private final long thread;
     private Session session;
     private ClientCall<byte[], byte[]> call;
     boolean isOver;
 
-    Feed(Request request, Runnable wake) {
+    Feed(Request request, long thread, Runnable wake) {
+        this.thread = thread;
         this.request = request;
         this.wake = wake;
         link = request.link;
     }
 
-    void begin(Session in) {
+    @Override
+    public Request request() { return request; }
+
+    @Override
+    public long thread() { return thread; }
+
+    @Override
+    public void begin() { link.submit(this); }
+
+    void open(Session in) {
         session = in;
         in.feeds.add(this);
         call = in.stream(request.path, WINDOW, response -> arrive(new Arrival(response, null)), this::end);

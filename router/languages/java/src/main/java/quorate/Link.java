@@ -147,7 +147,7 @@ final class Link {
     void submit(Feed feed) {
         if (feed.isOver) return;
         if (state == Quorate.State.CLOSED) feed.end(closed());
-        else if (session != null && session.isOpen) feed.begin(session);
+        else if (session != null && session.isOpen) feed.open(session);
         else unbegun.add(feed);
     }
 
