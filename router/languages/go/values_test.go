@@ -84,10 +84,16 @@ func (p *prefixed) UnmarshalText(b []byte) error { *p = prefixed(b[3:]); return 
 func (w writeOnly) MarshalText() ([]byte, error) { return []byte(w.text), nil }
 func (masked) MarshalText() ([]byte, error)      { return []byte("***"), nil }
 func (m *masked) UnmarshalText(b []byte) error   { m.text = string(b); return nil }
-func (v viaOwn) MarshalCBOR() ([]byte, error)    { return cbor.Marshal(v.n) }
-func (v *viaOwn) UnmarshalCBOR(b []byte) error   { return cbor.Unmarshal(b, &v.n) }
-func (d dollars) MarshalJSON() ([]byte, error)   { return json.Marshal(float64(d) / 100) }
-func (w weather) MarshalJSON() ([]byte, error)   { return fmt.Appendf(nil, `{"c":%d}`, w.Celsius), nil }
+
+type viaJSONBytes struct{ Name, token string }
+
+func (v viaJSONBytes) MarshalBinary() ([]byte, error)  { return json.Marshal(v) }
+func (v *viaJSONBytes) UnmarshalBinary(b []byte) error { return json.Unmarshal(b, v) }
+
+func (v viaOwn) MarshalCBOR() ([]byte, error)  { return cbor.Marshal(v.n) }
+func (v *viaOwn) UnmarshalCBOR(b []byte) error { return cbor.Unmarshal(b, &v.n) }
+func (d dollars) MarshalJSON() ([]byte, error) { return json.Marshal(float64(d) / 100) }
+func (w weather) MarshalJSON() ([]byte, error) { return fmt.Appendf(nil, `{"c":%d}`, w.Celsius), nil }
 func (f filter) MarshalJSON() ([]byte, error) {
 	return json.Marshal(struct{ Pattern string }{f.Pattern})
 }
@@ -236,6 +242,8 @@ func TestValuesThatWouldBeLostAreRefused(t *testing.T) {
 			}
 		}
 	}
+	is(t, errorOf(Marshal(viaJSONBytes{"ann", "secret"})), ErrInvalidArgument)
+	same(t, must(readAs(json.RawMessage{}, must(Marshal(json.RawMessage(nil))))), any(json.RawMessage(nil)))
 	is(t, errorOf(Marshal(struct{ A fmt.Stringer }{time.Second})), ErrInvalidArgument)
 }
 
