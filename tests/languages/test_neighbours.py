@@ -82,6 +82,7 @@ def test_a_value_is_found_in_the_form_in_which_another_program_stored_it(cluster
     with quorate.blocking.connect(cluster.url, namespace="forms") as client:
         client.map("map", pinned=True).put_many(dict.fromkeys("abc", ann))
         client.map("plain").put_many({"null": None, "date": datetime(2030, 1, 2, tzinfo=UTC)})
+        client.map("large", pinned=True).put_many(dict.fromkeys("abc", ann | {"unknown": bytes(750_000)}))
         client.value("value").set(ann)
         client.list("list").extend([ann, "no user", {"name": "ann"}])
         client.kv("kv").put("a", ann)

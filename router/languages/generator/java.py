@@ -34,6 +34,8 @@ RESERVED: Final = {"new": "updated", "wait": "await", "default": "fallback"}
 ENDING: Final = frozenset({"release", "resign", "leave", "complete", "fail"})
 """Methods of grants after which the program no longer holds them."""
 
+NEIGHBOURS: Final = frozenset({"ceiling", "floor", "higher", "lower"})
+"""Reads that return another key than the one that they are given."""
 _TIMED_OUT: Final = "The time limit is over. The error says whether the call may have taken effect."
 _COMPUTE: Final = """\
 /**
@@ -347,6 +349,10 @@ class _Writer:
             turn = WRITE  # `compares` takes that back for a value with several forms.
         if service.opener and method.kind in ("plain", "taking") and turn != ALONE:
             chain.append(f".turn(Order.Turn.{turn.upper()})")
+        if method.name in NEIGHBOURS:
+            chain.append(".ofAllKeys()")
+        if method.name == "tail":
+            chain.append(f".beginsNow({next(one.number for one in fields if one.name == 'from')})")
         if found := rules.comparison(self.schema, service, method):
             level = next(one for one in self.messages[found.reader.request].fields if one.name == "read")
             lists = str(found.reader.kind == "listing").lower()

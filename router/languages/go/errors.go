@@ -117,6 +117,11 @@ func receive(stream grpc.ClientStream) (data []byte, err error) {
 	return nil, transportError(err)
 }
 
+// isUnknownSession reports whether the service has refused a call since it does not have its session.
+func isUnknownSession(err error) bool {
+	return errors.Is(err, ErrSessionLost) && RetryOf(err) == RetrySafe
+}
+
 func transportError(err error) *Error {
 	switch text := status.Convert(err).Message(); status.Code(err) {
 	case codes.Unauthenticated:
@@ -125,7 +130,7 @@ func transportError(err error) *Error {
 		return invalid("%s", text)
 	case codes.ResourceExhausted:
 		return failure(ErrOverloaded, RetrySafe, text, nil)
-	case codes.Unavailable, codes.Canceled:
+	case codes.Unavailable, codes.Canceled, codes.Internal: // The last: a balancer has reset the stream.
 		return failure(ErrUnavailable, RetrySafe, text, nil)
 	default:
 		return failure(ErrFailed, RetryAmbiguous, text, nil)

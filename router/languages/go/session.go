@@ -113,9 +113,13 @@ func (s *session) probe() (err error) {
 		_ = calls[i].CloseSend() // If that fails, receiving tells why.
 	}
 	for _, call := range calls {
-		if _, err = receive(call); errors.Is(err, ErrSessionLost) && RetryOf(err) == RetrySafe {
-			return invalid("a balancer at %s spreads the calls of a session over several nodes. Let it hash "+
+		if _, err = receive(call); isUnknownSession(err) {
+			e := invalid("a balancer at %s spreads the calls of a session over several nodes. Let it hash "+
 				"the header %s or balance connections, or list the nodes in the URL", s.link.address, affinity)
+			if s.link.latest.Load() != nil { // It has worked before: its hash moves while nodes return.
+				e.Kind, e.Retry = ErrUnavailable, RetrySafe
+			}
+			return e
 		} else if err != io.EOF {
 			return err
 		}

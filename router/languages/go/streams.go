@@ -17,6 +17,7 @@ type feed struct {
 	ctx       context.Context
 	arguments []byte // The request that continues it without a gap or a repetition; nil if there is none.
 	after     Position
+	session   *session
 	stream    grpc.ClientStream
 	stop      func()
 }
@@ -44,7 +45,9 @@ func (f *feed) next() (data []byte, err error) {
 			}
 		}
 		f.stop()
-		f.stream = nil
+		if f.stream = nil; isUnknownSession(err) { // A balancer now sends its calls to another node.
+			f.session.cancel(err)
+		}
 		if f.link.ctx.Err() != nil {
 			return nil, errClosed
 		}
@@ -61,6 +64,7 @@ func (f *feed) begin() (err error) {
 	if refused != nil {
 		return refused
 	}
+	f.session = s
 	ctx, cancel := context.WithCancel(s.ctx)
 	detach := context.AfterFunc(f.ctx, cancel)
 	f.stop = func() { detach(); cancel() }

@@ -12,7 +12,9 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.LongStream;
+import java.util.stream.Stream;
 import quorate.*;
 
 /** Runs the scenario that its argument names. See test_neighbours.py. */
@@ -56,6 +58,10 @@ public class Neighbours {
                 List.of(Check.of("a", Option.value(ann)), Check.of("b", Option.value(ann)));
             var kv = client.kv("kv", String.class, User.class);
             assert kv.transact(checks, List.of(), List.of()).held();
+            var large = client.map("large", String.class, User.class).step();
+            var steps = Stream.of("a", "b", "c").map(key -> large.compareAndSet(key, ann, bob)).toList();
+            var refused = client.transactAsync(steps).handle((results, error) -> error).join();
+            assert refused instanceof TooLargeException : refused;
         }
     }
 
@@ -125,10 +131,19 @@ public class Neighbours {
                 reads.add(map.get(0L).thenApply(found -> found.get() % 4));
             }
             assert reads.stream().allMatch(read -> read.join() == 2);
+            var jobs = client.workQueue("jobs", Long.class);
+            var sorted = client.sortedMap("sorted", Long.class, Long.class);
             var list = client.list("list", Long.class);
             for (long n = 0; n < 40; n++) {
                 list.async().append(n);
                 assert list.slice().toList().contains(n);
+                sorted.async().put(2 * n + 1, n);
+                assert sorted.ceiling(2 * n).isPresent();
+                jobs.submit(n);
+                var task = jobs.take();
+                var next = jobs.async().submit(n);
+                task.async().complete().join();
+                assert next.isDone();
             }
         } finally {
             one.shutdown();
@@ -140,7 +155,9 @@ public class Neighbours {
         for (Executor executor : List.of(refusing, Runnable::run)) {
             try (var client = settings.executor(executor).connect()) {
                 var counter = client.counter("counter");
-                assert counter.async().add(1).thenApply(n -> n < counter.async().add(1).join()).join();
+                var never = client.queue("empty", Long.class).async();
+                assert counter.async().add(1).thenApply(n -> n < counter.async().add(1).join()
+                    && never.take().completeOnTimeout(-1L, 1, TimeUnit.MILLISECONDS).join() == -1).join();
             }
         }
     }

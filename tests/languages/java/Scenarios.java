@@ -123,6 +123,8 @@ public class Scenarios {
         var watch = value.watch();
         var grant = client.lock("l" + UUID.randomUUID()).acquire();
         var take = client.queue("empty", Long.class).async().take();
+        var tail = client.log("empty log", Long.class).tail();
+        assert tail.poll(Duration.ofMillis(200)).isEmpty();
         value.set(1L);
         System.out.println("break " + ProcessHandle.current().children().mapToLong(ProcessHandle::pid).sum());
         loss(grant).join();
@@ -131,6 +133,7 @@ public class Scenarios {
         var unsent = value.async().set(2L);
         System.out.println("mend");
         unsent.join();
+        fails(UnavailableException.class, tail::next); // A second one would have a gap.
         assert watch.next().value() == 1 && watch.next().value() == 2 && grant.isLost();
     }
 

@@ -18,7 +18,8 @@ final class Listening<T> {
     private final Cursor<T> cursor;
     private final Executor executor;
     private final Consumer<? super T> listener;
-    private long deadline;
+    /** Null until the first run, which may be late. */
+    private Long deadline;
     private volatile Future<?> timer;
 
     Listening(Cursor<T> cursor, Executor executor, Consumer<? super T> listener) {
@@ -28,7 +29,6 @@ final class Listening<T> {
     }
 
     CompletableFuture<Void> start() {
-        deadline = Clock.deadline(cursor.request.timeout);
         future.whenComplete((none, error) -> cursor.close());
         cursor.onArrival(this::wake);
         wake();
@@ -41,6 +41,7 @@ final class Listening<T> {
 
     private void run() {
         int seen = wakes.get();
+        if (deadline == null) deadline = Clock.deadline(cursor.request.timeout);
         if (timer != null) timer.cancel(false);
         try {
             for (int items = 0; cursor.fetch(Long.MIN_VALUE); items++) {

@@ -60,7 +60,7 @@ final class Workers implements Executor {
         for (Runnable task; (task = next()) != null; ) {
             try {
                 task.run();
-            } catch (RuntimeException | Error error) {
+            } catch (Throwable error) { // Other languages of the JVM throw checked exceptions, too.
                 Link.LOG.log(System.Logger.Level.ERROR, "a callback failed", error);
             }
         }

@@ -88,7 +88,8 @@ public final class DistributedLog<V> {
      */
     public Cursor<LogEntry<V>> tail(Option... options) {
         return new Cursor<>(new Request(target, "/quorate.v1.LogService/Tail", Request.Mode.READ, options)
-            .option(2, Codec.INT, "from"),
+            .option(2, Codec.INT, "from")
+            .beginsNow(2),
             in -> in.one(1, Wire.ofLogEntry(v)));
     }
 

@@ -979,6 +979,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -992,6 +993,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -1005,6 +1007,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 
@@ -1018,6 +1021,7 @@ public final class DistributedSortedMap<K, V> {
                 .put(2, k, key, "key")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, Wire.ofKeyValuePair(k, v))));
         }
 

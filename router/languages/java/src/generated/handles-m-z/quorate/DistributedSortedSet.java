@@ -635,6 +635,7 @@ public final class DistributedSortedSet<K> {
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -649,6 +650,7 @@ public final class DistributedSortedSet<K> {
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -662,6 +664,7 @@ public final class DistributedSortedSet<K> {
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 
@@ -675,6 +678,7 @@ public final class DistributedSortedSet<K> {
                 .put(2, k, element, "element")
                 .option(3, Wire.ofReadLevel(), "read")
                 .turn(Order.Turn.READ)
+                .ofAllKeys()
                 .step(in -> Optional.ofNullable(in.optional(1, k)));
         }
 

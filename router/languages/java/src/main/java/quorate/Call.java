@@ -46,9 +46,17 @@ final class Call implements Order.Entrant {
     /** Such calls are weighed apart, or they would hold back the call that wakes them. */
     boolean waits() { return request.mode == Request.Mode.TAKE && !isTransaction && request.session == null; }
 
+    private static boolean isTooLarge(byte[] data) {
+        return data.length + OVERHEAD_BYTES > Session.MESSAGE_BYTES;
+    }
+
+    private static QuorateException tooLarge() {
+        return new TooLargeException("a request has at most 2 MiB", Retry.NEVER);
+    }
+
     Call start() {
-        if (parts.stream().anyMatch(one -> one.bytes().length + OVERHEAD_BYTES > Session.MESSAGE_BYTES)) {
-            outcome.complete(new TooLargeException("a request has at most 2 MiB", Retry.NEVER));
+        if (parts.stream().anyMatch(one -> isTooLarge(one.bytes()))) {
+            outcome.complete(tooLarge());
             return this;
         }
         request.ended.forEach(isTransaction ? Held::suspend : Held::end);
@@ -82,7 +90,8 @@ final class Call implements Order.Entrant {
             if (outcome.isDone()) return;
             if (error == null) {
                 if (form != null) rewritten = sought.replace(bytes(), form);
-                then.accept(form);
+                if (isTooLarge(bytes())) finish(tooLarge());
+                else then.accept(form);
             } else if (error instanceof QuorateException own) {
                 if (own.retry == Retry.AMBIGUOUS) own.retry = Retry.SAFE; // Only the read was cut off.
                 finish(own);

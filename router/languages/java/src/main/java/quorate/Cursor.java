@@ -42,7 +42,7 @@ public class Cursor<T> implements Iterable<T>, Iterator<T>, AutoCloseable {
     }
 
     /** Whether the request may be sent again after its session has ended. */
-    boolean resumes() { return !hasBegun; }
+    boolean resumes() { return !hasBegun && request.isRepeatable; }
 
     boolean hasItem(Fields response) { return true; }
 

@@ -42,7 +42,10 @@ final class Feed implements Order.Entrant {
     void open(Session in) {
         session = in;
         in.feeds.add(this);
-        call = in.stream(request.path, WINDOW, response -> arrive(new Arrival(response, null)), this::end);
+        call = in.stream(request.path, WINDOW, response -> arrive(new Arrival(response, null)), error -> {
+            if (Session.isUnknown(error)) in.broke(error); // A balancer now sends its calls to another node.
+            end(error);
+        });
         call.sendMessage(request.bytes(in));
         if (request.mode != Request.Mode.PULL) call.halfClose();
     }

@@ -95,6 +95,8 @@ final class Link {
         }, loop);
     }
 
+    boolean hasConnected() { return connected.isDone(); }
+
     void opened() {
         failures = 0;
         outage = null;
@@ -167,7 +169,11 @@ final class Link {
         loop.execute(() -> {
             willFlush = false;
             var current = session;
-            if (current != null && (current.send(onGrants) | current.send(waiting))) flushSoon();
+            if (current == null) return;
+            // A grant's call passes earlier ones only while the session has no room for these.
+            boolean hasSent = current.send(waiting);
+            if (waiting.isEmpty() || !hasSent) hasSent |= current.send(onGrants);
+            if (hasSent) flushSoon();
         });
     }
 

@@ -14,6 +14,8 @@ final class Pending<T> extends CompletableFuture<T> {
     private final Call call;
     private final Pending<?> first;
     private final AtomicReference<QuorateException> withdrawal = new AtomicReference<>();
+    /** Ends the future whose time limit has withdrawn the call. */
+    private volatile Runnable overdue;
     private Supplier<T> decode;
     private Runnable deliver;
 
@@ -78,8 +80,10 @@ final class Pending<T> extends CompletableFuture<T> {
 
     private CompletableFuture<T> after(long time, TimeUnit unit, Runnable end) {
         var link = call.request.link;
-        link.unless(this, Duration.ofNanos(unit.toNanos(time)),
-            () -> withdraw().thenRun(() -> link.threads.callBack(end)));
+        link.unless(this, Duration.ofNanos(unit.toNanos(time)), () -> {
+            first.overdue = end;
+            withdraw().thenRun(() -> link.threads.callBack(end));
+        });
         return this;
     }
 
@@ -98,7 +102,9 @@ final class Pending<T> extends CompletableFuture<T> {
     }
 
     private void help() {
-        if (call.outcome.isDone() && mayHelp() && !isWithdrawn()) first.delivery().run();
+        if (!call.outcome.isDone() || !mayHelp()) return;
+        var end = isWithdrawn() ? first.overdue : first.delivery();
+        if (end != null) end.run();
     }
 
     @Override

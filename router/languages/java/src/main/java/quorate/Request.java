@@ -39,6 +39,8 @@ final class Request {
     Session session;
     /** Whether the result is just false if that session is over. */
     boolean isFalseIfLost;
+    /** Whether a second listing would begin where the first did. */
+    boolean isRepeatable = true;
     /** For {@link Order}: the primitive, and the key of those that lie with it. Null if there is none. */
     String name, place;
     /** The encoded key that the call concerns; null if it has none, or several. */
@@ -115,6 +117,18 @@ final class Request {
             comparisons.add(new Comparison(target, reader, of, codec, expected, path, list != 0));
             if (mode != Mode.READ) turn = Order.Turn.ALONE;
         }
+        return this;
+    }
+
+    /** For a read whose key is only a bound. */
+    Request ofAllKeys() {
+        key = null;
+        return this;
+    }
+
+    /** For a listing that begins at the moment of the call, unless it has the field with that number. */
+    Request beginsNow(int start) {
+        isRepeatable = fields.raw(start) != null;
         return this;
     }
 

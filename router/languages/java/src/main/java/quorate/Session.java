@@ -242,13 +242,20 @@ final class Session {
         link.flushSoon();
     }
 
-    private void broke(QuorateException error) {
+    /** Whether the service has refused a call since it does not have its session. */
+    static boolean isUnknown(QuorateException error) {
+        return error instanceof SessionLostException && error.retry == Retry.SAFE;
+    }
+
+    void broke(QuorateException error) {
         if (isOver) return;
         var why = error == null ? unavailable("the session has ended") : error;
-        if (!isOpen && why instanceof SessionLostException && why.retry == Retry.SAFE) {
-            why = QuorateException.invalid("a balancer at " + connection.address() + " spreads the calls of "
-                + "a session over several nodes. Let it hash the header " + AFFINITY.name() + " or balance "
-                + "connections, or list the nodes in the URL");
+        if (isUnknown(why) && !isOpen && Clock.now() < until) {
+            String text = "a balancer at " + connection.address() + " spreads the calls of a session over "
+                + "several nodes. Let it hash the header " + AFFINITY.name() + " or balance connections, or "
+                + "list the nodes in the URL";
+            // If it has worked before, its hash only moves while nodes return.
+            why = link.hasConnected() ? unavailable(text) : QuorateException.invalid(text);
         }
         end(why);
         disconnected.complete(null);
